@@ -1,8 +1,8 @@
 //! The HTTP API and the WebSocket. A handler validates its request, calls the domain logic or a query, and builds the
 //! response.
 //!
-//! The server gives each route a rate limit and a fair share for each client. A route only declares what it costs, in
-//! units of a small query.
+//! The shared server code applies a rate limit to each route, and gives each client a fair share.
+//! The routes here only declare their cost, where a small query costs 1.
 
 mod attachments;
 mod blocks;
@@ -79,7 +79,7 @@ impl<S: Send + Sync> FromRequestParts<S> for User {
     }
 }
 
-/// The query of a list: the last id of the previous page.
+/// The query string of a paginated list, in which `after` is the last id of the previous page.
 #[derive(Deserialize)]
 struct Cursor {
     after: Option<String>,
@@ -91,7 +91,8 @@ impl Cursor {
     }
 }
 
-/// Parses an id in a URL. The extractors of axum would respond with plain text instead of problem details.
+/// Parses an id from a URL. We do this by hand, because axum's extractors would report an invalid
+/// id in plain text instead of problem details.
 fn parse<T: TryFrom<String, Error = String>>(input: String) -> Result<T> {
     T::try_from(input)
         .map_err(|detail| Problem::new(StatusCode::UNPROCESSABLE_ENTITY, "invalid-field", detail))

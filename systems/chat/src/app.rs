@@ -43,7 +43,8 @@ pub(crate) struct App {
     pub(crate) presence: Arc<Presence>,
     pub(crate) failover: Arc<Failover>,
     pub(crate) attachments: Attachments,
-    /// The end of the outage that the demo has asked for.
+    /// The time until which new sockets are rejected, after the demo's "Cut all connections" button
+    /// was pressed.
     pub(crate) cut_until: watch::Sender<Instant>,
     hints: Hints,
 }
@@ -111,7 +112,8 @@ impl App {
     /// Dispatches the hints from other nodes.
     async fn listen(&self) {
         let mut events = self.hints.subscribe();
-        // Redis may have connected before this subscription, which then never sees its first `Lost`.
+        // `Event::Lost` normally triggers the first exchange of presence, but we miss that event if
+        // Redis connected before we subscribed. So start one exchange unconditionally.
         self.presence.synchronize();
 
         loop {
@@ -121,7 +123,8 @@ impl App {
                 Event::Remote { hint: Hint::Presence(change), node } => {
                     self.presence.apply(node, change);
                 }
-                // Only presence has to catch up, because the fan-out polls for missed messages.
+                // Hints may have been lost. Only presence has to catch up, because the fan-out
+                // polls the database for missed messages anyway.
                 Event::Lost => self.presence.synchronize(),
             }
         }

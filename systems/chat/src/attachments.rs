@@ -1,8 +1,10 @@
 //! Images, videos, and voice notes. They travel over HTTP, so that they do not delay messages.
 //!
-//! The content is an object, and a row charges it to the quota of its owner. No transaction covers both. So the row is
-//! the source of truth, and a job deletes each object that has no row: the job is stored before an upload begins, and
-//! together with each deletion. A crash between any two steps therefore leaves no object behind permanently.
+//! An attachment's content is in the object store, and a database row charges its size to the
+//! owner's quota. No transaction covers both, so the row is the source of truth, and a cleanup job
+//! deletes the object if it has no row. We enqueue that job before an upload begins, and in the
+//! same transaction as each deletion. A crash between any two steps therefore never leaves an
+//! object behind permanently.
 
 use std::time::Duration;
 
@@ -30,7 +32,8 @@ const LAYOUT: Layout = Layout {
     is_own: |parts| matches!(parts, ["attachments", id] if is_attachment(id)),
 };
 
-/// Deletes an attachment unless a message refers to it, and then deletes its object unless it has a row.
+/// A job that deletes an attachment's row unless a message refers to it, and then deletes the
+/// object if no row is left.
 #[derive(Serialize, Deserialize)]
 struct CleanUp(AttachmentId);
 
@@ -66,7 +69,7 @@ impl Attachments {
         };
 
         let worker = attachments.clone();
-        // With the default backoff, these attempts outlast an outage of S3 of eight hours.
+        // With the default backoff, 100 attempts outlast an S3 outage of eight hours.
         let queue = QueueOptions { workers: 4, attempts: 100, ..QueueOptions::default() };
         jobs.spawn(queue, move |CleanUp(id), _| worker.clone().clean_up(id));
 
@@ -90,7 +93,9 @@ impl Attachments {
         let attachment = Attachment { id, conversation, media_type, size, at: time::now() };
 
         let inserted = self.insert(owner, &attachment).await;
-        // The job would delete the object only tomorrow. After any other error, the row may exist.
+        // If the upload exceeds the quota, delete its object now instead of waiting a day for the
+        // cleanup job. After any other error, keep the object, because its row may have been
+        // committed.
         if let Err(QuotaError::Exceeded { .. }) = inserted
             && let Err(error) = self.objects.delete(&object(&attachment.id)).await
         {
@@ -145,7 +150,8 @@ impl Attachments {
             return Ok(());
         }
 
-        // A restored database may delete objects only when the operator has handed them over.
+        // A restored database is not allowed to delete objects until the operator passes
+        // `--take-over-objects`, so try again later.
         if !self.objects.is_owned() {
             return Err(JobError::postpone(Duration::from_hours(1)));
         }

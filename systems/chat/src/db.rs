@@ -1,9 +1,10 @@
 //! All SQL of the system, for SQLite and PostgreSQL alike. The tables are in the directory `migrations`.
 //!
-//! A function that takes a `Db` is complete by itself. One that takes a `Tx` is a step of its caller's transaction.
+//! A function that takes a `Db` runs on its own, while one that takes a `Tx` is a step in its
+//! caller's transaction.
 //!
-//! Each write to a conversation begins with its row, which stays locked until the commit. So its messages and the
-//! changes of its members become visible in one order.
+//! Each write to a conversation first locks the conversation's row, and holds that lock until the
+//! commit. Messages and membership changes therefore become visible in a single order.
 
 pub(crate) mod attachments;
 pub(crate) mod blocks;

@@ -6,12 +6,13 @@ use http::StatusCode;
 
 pub(crate) type Result<T, E = Problem> = std::result::Result<T, E>;
 
-/// Also the error for a conversation that does not exist, so that strangers cannot find out who talks.
+/// Returns the error for a user who is not a member. A conversation that does not exist gets the
+/// same error, so that strangers cannot find out who talks to whom.
 pub(crate) fn not_a_member() -> Problem {
     forbidden("You are not a member of this conversation.")
 }
 
-/// Does not say which of the two users has blocked the other.
+/// Returns the error for two users with a block between them, without revealing who blocked whom.
 pub(crate) fn blocked() -> Problem {
     let detail = "You cannot reach this user, because one of you has blocked the other.";
     Problem::new(StatusCode::FORBIDDEN, "chat:blocked", detail)
@@ -27,7 +28,8 @@ pub(crate) fn unknown_attachment() -> Problem {
     Problem::new(StatusCode::NOT_FOUND, "chat:unknown-attachment", detail)
 }
 
-/// Checks that a string is one short line. PostgreSQL cannot store the character 0.
+/// Checks that a string is one line of 1 to `max` bytes. Rejecting control characters also keeps
+/// out NUL, which PostgreSQL cannot store.
 pub(crate) fn check_line(field: &str, line: &str, max: usize) -> Result<()> {
     if line.is_empty() || line.len() > max || line.contains(char::is_control) {
         return Err(invalid(field, format!("1 to {max} bytes without control characters")));

@@ -1,8 +1,9 @@
 //! Detects that the database has lost commits, and makes clients reload.
 //!
-//! A standby that takes over may lack the last commits of its primary. New messages then get the sequence numbers of
-//! the lost ones, and a client that has those numbers would skip them. So a position is valid only within an *epoch*.
-//! When the epoch changes, all sockets close, and their subscriptions fail to recover, which tells apps to reload.
+//! A standby that takes over may be missing its primary's last commits. New messages then reuse the
+//! sequence numbers of the lost ones, and a client that has already seen those numbers would skip
+//! the new messages. So a client's position is valid only within an *epoch*. When the epoch
+//! changes, all sockets close, and their subscriptions fail to recover, which tells apps to reload.
 //!
 //! | Event | Evidence |
 //! |---|---|
@@ -10,9 +11,10 @@
 //! | commits are lost in any other way, while a node runs | a message that the node has seen is missing, or a counter has gone back |
 //! | a backup was restored, or the operator says `--new-epoch` | the database has a new identity |
 //!
-//! Counters alone are not enough, because new messages may have raised them again before a node looks. So each node
-//! keeps *witnesses*: the messages that it has acknowledged or sent. A database loses the end of its log, so if any of
-//! them is lost, the newest ones are.
+//! Watching the counters is not enough, because new messages may have raised them again before a
+//! node checks. So each node also keeps *witnesses*, which are messages that it has acknowledged or
+//! sent to clients, and checks that they still exist. A database loses commits from the end of its
+//! log, so it is enough to keep the newest witnesses.
 
 use std::collections::{BTreeSet, HashSet, VecDeque};
 use std::sync::Arc;
@@ -33,20 +35,23 @@ use crate::ids::{ConversationId, Seq};
 
 const CHECK_EVERY: Duration = Duration::from_secs(1);
 
-/// The witnesses that stay after a check. One would do if their times had exactly the order of their commits.
+/// The number of newest witnesses that are kept after a successful check. One would be enough if
+/// the order of their timestamps always matched the order of their commits.
 const KEPT_WITNESSES: usize = 64;
 
-/// Bounds memory use if checks fail while messages still flow.
+/// A cap on the witnesses, which bounds memory use if checks keep failing while messages still
+/// flow.
 const MAX_WITNESSES: usize = 20_000;
 
-/// Names a history of the database in which no sequence number was given out twice.
+/// An identifier for a period of the database's history in which no sequence number was used twice.
 pub(crate) type Epoch = Arc<str>;
 
 pub(crate) struct Failover {
     db: Db,
     lineage: watch::Sender<Lineage>,
     witnesses: Mutex<BTreeSet<Witness>>,
-    /// The last witnesses that this node has written. They are the newest even if the clock has jumped back.
+    /// The last messages that this node has committed, in commit order. They stay witnesses even if
+    /// the clock has jumped back and their timestamps look old.
     written: Mutex<VecDeque<Witness>>,
     has_loss: AtomicBool,
     changes: Counter,
@@ -72,7 +77,8 @@ impl Failover {
         (epoch, async move { _ = lineage.changed().await })
     }
 
-    /// Checks now, and returns the current epoch unless it is about to end.
+    /// Checks for lost commits right now. Returns the current epoch, or `None` if the check shows
+    /// that the epoch is about to end.
     pub(crate) async fn intact_epoch(&self) -> Result<Option<Epoch>, DbError> {
         let current = self.lineage.borrow().clone();
         let is_intact =
@@ -80,7 +86,8 @@ impl Failover {
         Ok(is_intact.then(|| self.epoch_of(&current)))
     }
 
-    /// Remembers a message that a client is about to learn of.
+    /// Records a message that a client is about to see, so that later checks notice if the database
+    /// loses it.
     pub(crate) fn witness(&self, conversation: &ConversationId, seq: Seq, at: i64) {
         let mut witnesses = self.witnesses.lock();
         witnesses.insert(Witness { at, conversation: conversation.clone(), seq });
@@ -142,7 +149,8 @@ impl Failover {
         former_names: &HashSet<String>,
     ) -> Result<Lineage, DbError> {
         let stored = failovers::lineage(&self.db).await?;
-        // A second failover may have lost the new name itself.
+        // If the database has a name that we have already replaced, a second failover has undone
+        // the renaming. Choose a new name then, too, or an old epoch would become valid again.
         let needs_new_name = former_names.contains(&stored.name)
             || (stored == *current && self.has_lost_commits().await?);
         if !needs_new_name {

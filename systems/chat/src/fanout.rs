@@ -3,8 +3,9 @@
 //! A node keeps one snapshot of each conversation that its sockets follow. So a message to 500 members costs each node
 //! one query for the new sequence number, and not 500.
 //!
-//! Only the database changes a snapshot. A hint just says where to look first: Redis can lose it, and a node can die
-//! between its commit and its hint. So the node also compares all of its snapshots with the database every second.
+//! Snapshots are only ever updated from the database. A hint just says which conversation to check,
+//! and it may never arrive, because Redis can lose it, or a node can crash between its commit and
+//! its hint. So each node also compares all of its snapshots with the database every second.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -24,16 +25,18 @@ use crate::presence::Presence;
 
 const POLL: Duration = Duration::from_secs(1);
 
-/// How long a snapshot outlives its last subscription, so that a client that reconnects loads no members again.
+/// How long a snapshot is kept after its last subscription ends, so that a client can reconnect
+/// without the members being loaded again.
 const LINGER: Duration = Duration::from_secs(10);
 
-/// The conversations whose members one query reads. Each may have 500.
+/// The number of conversations whose members we read in one query. Each may have 500 members.
 const PER_QUERY: usize = 16;
 
 #[derive(Clone)]
 pub(crate) struct Snapshot {
     pub(crate) head: Head,
-    /// Read after the head, so nobody gets a message that was written after their removal.
+    /// The members. They are read after `head`, so that nobody gets a message that was written
+    /// after their removal.
     pub(crate) members: Arc<Members>,
 }
 
@@ -74,8 +77,9 @@ impl Fanout {
 
     /// Returns a snapshot for each membership, which stays current until it is dropped.
     ///
-    /// The subscriber loads missing snapshots itself. That uses its own share of the database, and delays no message of
-    /// other users.
+    /// Missing snapshots are loaded in the subscriber's task, not in the background. The queries
+    /// therefore use the subscriber's share of the database, and do not delay other users'
+    /// messages.
     pub(crate) async fn follow(
         &self,
         memberships: &[Membership],
@@ -92,7 +96,8 @@ impl Fanout {
                     let members = Arc::new(members.remove(id).unwrap_or_default());
                     self.add(id, Snapshot { head: *head, members })
                 }));
-                // A hint that came before the snapshot was ignored.
+                // Hints are ignored for conversations without a snapshot, so we may have missed one
+                // while loading. Refresh the new snapshot to catch up.
                 self.mark_stale(id);
             }
         }
@@ -100,7 +105,7 @@ impl Fanout {
         Ok(snapshots)
     }
 
-    /// Tells all nodes about a commit.
+    /// Tells this node and all others that a change to the conversation was committed.
     pub(crate) fn changed(&self, id: &ConversationId) {
         self.mark_stale(id);
         self.hints.send(Hint::Changed(id.clone()));
@@ -113,7 +118,8 @@ impl Fanout {
         }
     }
 
-    /// Forgets all snapshots. The sockets that still have one must close.
+    /// Forgets all snapshots. Sockets that still hold one get no more updates, and have to be
+    /// closed.
     pub(crate) fn clear(&self) {
         self.followed.lock().clear();
     }
@@ -141,7 +147,8 @@ impl Fanout {
         tokio::join!(refresh, poll);
     }
 
-    /// Refreshes the stale snapshots together. Only one refresh runs at a time, so none replaces a newer state.
+    /// Refreshes all stale snapshots in one batch. Only one refresh runs at a time, so an older
+    /// result can never overwrite a newer one.
     async fn refresh(&self) -> Result<(), DbError> {
         let stale = std::mem::take(&mut *self.stale.lock());
         let snapshots: HashMap<_, _> =
@@ -156,7 +163,9 @@ impl Fanout {
 
             if head.last_seq < old.head.last_seq || head.members_version < old.head.members_version
             {
-                // A new epoch may have begun during the query. Reporting its loss again would end that one too.
+                // A counter has gone backward, so commits were lost. Report that only if the
+                // snapshot is still in use. Otherwise, a new epoch has already begun during our
+                // query, and a second report would end that epoch, too.
                 if self.snapshot(&id).is_some_and(|current| Arc::ptr_eq(&current, snapshot)) {
                     self.failover.report_loss();
                 }
@@ -202,7 +211,8 @@ impl Fanout {
         self.followed.lock().get(id).map(|followed| Arc::clone(&followed.snapshot))
     }
 
-    /// Returns the snapshot of another subscriber if that one was faster.
+    /// Stores a snapshot and returns it. If another subscriber has stored one in the meantime,
+    /// returns that one instead.
     fn add(&self, id: &ConversationId, snapshot: Snapshot) -> SharedSnapshot {
         let new = Followed { snapshot: Arc::new(Mutex::new(snapshot)), used_at: Instant::now() };
         Arc::clone(&self.followed.lock().entry(id.clone()).or_insert(new).snapshot)

@@ -17,8 +17,8 @@ pub(crate) enum Hint {
 pub(crate) enum PresenceChange {
     Online(UserName),
     Offline(UserName),
-    /// These are all users of the node.
+    /// The complete list of the users who are connected to the sending node.
     All(Vec<UserName>),
-    /// The node may have missed changes, and asks the others for `All`.
+    /// A request that the other nodes send `All`, because this node may have missed changes.
     Request,
 }

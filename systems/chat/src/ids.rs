@@ -9,7 +9,7 @@ use common::db;
 use common::objects::is_hex;
 use serde::{Deserialize, Serialize};
 
-/// Defines an id that is a string, for which `$is_valid` holds. Cloning is cheap.
+/// Defines a string id that is validated with `$is_valid`, and is cheap to clone.
 macro_rules! text_id {
     ($(#[$doc:meta])* $name:ident, $is_valid:expr, $what:literal, $expected:literal) => {
         $(#[$doc])*
@@ -53,7 +53,8 @@ text_id!(
 );
 
 impl UserName {
-    /// Returns the client whose share of the database and of the workers this user has.
+    /// Returns the [`Client`] under which this user gets a fair share of the database and the job
+    /// workers.
     pub(crate) fn client(&self) -> Client {
         Client::account(&self.0)
     }
@@ -70,9 +71,11 @@ impl From<&Account> for UserName {
 }
 
 text_id!(
-    /// `ada.bob` for a direct conversation, `@ada` for an inbox, or random digits for a group.
+    /// The id of a conversation: `ada.bob` for a direct conversation, `@ada` for an inbox, or a
+    /// random token for a group.
     ///
-    /// A counter would give the id of a lost group to another group after a restore.
+    /// Group ids are random because a counter would go back when a backup is restored, and a new
+    /// group would then get the id of a lost one.
     ConversationId,
     is_conversation,
     "conversation",
@@ -88,8 +91,9 @@ impl ConversationId {
         Self(random_token().into())
     }
 
-    /// Returns the conversation in which the server tells a user about new conversations. These notices are thus as
-    /// reliable as a message.
+    /// Returns the id of a user's inbox, a conversation in which the server announces new
+    /// conversations. The announcements are ordinary messages, so they are delivered just as
+    /// reliably.
     pub(crate) fn inbox(user: &UserName) -> Self {
         Self(format!("@{user}").into())
     }
@@ -112,7 +116,7 @@ fn is_conversation(input: &str) -> bool {
 }
 
 text_id!(
-    /// Random digits, which only the uploader knows until a message refers to them.
+    /// The random id of an attachment, which only the uploader knows until a message refers to it.
     AttachmentId,
     is_attachment,
     "`attachment`",

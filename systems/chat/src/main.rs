@@ -1,4 +1,4 @@
-//! The command `chat`.
+//! The `chat` executable.
 
 #![forbid(unsafe_code)]
 

@@ -1,17 +1,18 @@
 //! Who is in a conversation, and who may change that.
 //!
-//! Anybody with an account can start a conversation with any user, so users need ways to defend themselves. They can
-//! leave a group, to which nobody can then add them until they allow it. And they can block a user, which works in both
-//! directions:
+//! Anybody with an account can start a conversation with any user, so users need ways to defend
+//! themselves. They can leave a group, after which nobody can add them back until they allow it.
+//! They can also block a user, which works in both directions:
 //!
 //! | Between the two users | With a block |
 //! |---|---|
 //! | the direct conversation | cannot be started, and takes no messages or uploads |
 //! | adding the other to a group | is rejected, and a new group leaves the other out |
 //!
-//! In a group that they already share, the blocker gets no push messages of the blocked user, and is left out of that
-//! user's `presence` and receipts. The messages still arrive, because sequence numbers have no gaps, and the app hides
-//! them.
+//! In a group that they already share, the blocker gets no push messages from the blocked user, and
+//! the blocked user sees neither the blocker's `presence` nor their receipts. The messages
+//! themselves still arrive, because sequence numbers cannot have gaps, so it is up to the app to
+//! hide them.
 //!
 //! Each check asks the database, so a removal or a block applies to the next request on every node.
 
@@ -110,7 +111,8 @@ impl Memberships {
         check_size(users.len())?;
         self.invite(owner, &users).await?;
 
-        // An error would let one user's block prevent the group for everybody else.
+        // Silently leave out users who have a block with the owner. If we returned an error, one
+        // user's block would keep the group from being created for everybody else.
         for user in blocks::between(&self.db, owner, &users).await? {
             users.remove(&user);
         }
@@ -146,9 +148,11 @@ impl Memberships {
 
         let receipt = match former_members::take(&mut tx, id, user).await? {
             Some((_, true)) => return Err(has_left()),
-            // Otherwise, the owner could mark messages as read by removing and adding their recipient.
+            // A removed member gets their old receipt back. Otherwise, the owner could mark
+            // messages as read by removing their recipient and adding them again.
             Some((receipt, false)) => receipt,
-            // A new member must not turn the receipts of old messages back.
+            // Count the history as read for a new member. The group's receipt is that of its
+            // slowest member, so old messages would otherwise become unread again.
             None => Receipt::read(group.last_seq),
         };
 
@@ -218,7 +222,7 @@ impl Memberships {
         self.announce(tx, id, actor, users).await
     }
 
-    /// Tells new members about a conversation, and commits.
+    /// Announces a conversation in the new members' inboxes, and commits the transaction.
     async fn announce(
         &self,
         mut tx: Tx,
@@ -236,7 +240,8 @@ impl Memberships {
         Ok(())
     }
 
-    /// Charges the actor for each new member, because each costs rows and wakes devices.
+    /// Checks that `users` exist, and charges each of them to the actor's invitation limit, because
+    /// every new member adds rows and wakes up devices.
     async fn invite(&self, actor: &UserName, users: &BTreeSet<UserName>) -> Result<()> {
         let cost = u32::try_from(users.len()).unwrap_or(u32::MAX);
         within_limit(self.limits.invitations.check_n(actor, cost), "new members")?;
@@ -257,7 +262,8 @@ impl Memberships {
     }
 }
 
-/// Begins a membership change, and returns the members. The actor may have been removed while waiting for the lock.
+/// Locks a conversation for a membership change, and returns it with its members. This checks the
+/// actor's membership again, because they may have been removed while waiting for the lock.
 async fn lock(
     tx: &mut Tx,
     id: &ConversationId,

@@ -10,7 +10,8 @@ const PREVIEW_CHARACTERS: usize = 200;
 pub(crate) struct Message {
     pub(crate) seq: Seq,
     pub(crate) sender: UserName,
-    /// What clients get: `client_id`, `text`, and `attachment`, or `joined` in an inbox.
+    /// The JSON that clients receive. It has `client_id`, `text`, and optionally `attachment`,
+    /// except in an inbox, where it has `joined`.
     pub(crate) data: Json<Value>,
     /// Milliseconds since the Unix epoch, by the clock of the database.
     pub(crate) at: i64,

@@ -1,9 +1,11 @@
 //! The users who are connected to this node and to the others.
 //!
-//! Apps ask for presence when they show it. Sending each change to all contacts would cost more than the chat.
+//! Apps ask for presence when they want to show it, because pushing each change to all contacts
+//! would cost more than the messages themselves.
 //!
-//! Each node has a copy of the others' users (soft state). Single changes keep the copy current, and a complete list
-//! repairs it: every 20 seconds, and whenever a node may have missed a change.
+//! Each node keeps a copy of the other nodes' lists of users (soft state). Nodes send each change
+//! as it happens. To repair lost changes, they also send their complete list every 20 seconds, and
+//! whenever a node may have missed a change.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -25,12 +27,13 @@ const MAX_SOCKETS_PER_USER: usize = 32;
 const ANNOUNCE_EVERY: Duration = Duration::from_secs(20);
 const ANNOUNCE_PAUSE: Duration = Duration::from_millis(200);
 
-/// The time after which the users of a silent node are offline.
+/// How long another node can stay silent before its users count as offline.
 const TTL: Duration = Duration::from_mins(1);
 
 pub(crate) struct Presence {
     hints: Hints,
-    /// The signal that wakes each socket, by user. Hints are sent under this lock, so they have the order of the changes.
+    /// For each connected user, the signals that wake their sockets. Presence hints are sent while
+    /// holding this lock, so that they go out in the order of the changes.
     local: Mutex<HashMap<UserName, Vec<Arc<Notify>>>>,
     remote: Mutex<HashMap<u64, RemoteNode>>,
     requested: Notify,
@@ -42,7 +45,7 @@ struct RemoteNode {
     heard_at: Instant,
 }
 
-/// A connected socket. The user is offline when the last one is dropped.
+/// A guard for one connected socket. A user goes offline when their last guard is dropped.
 pub(crate) struct Online<'a> {
     presence: &'a Presence,
     user: &'a UserName,
@@ -60,7 +63,8 @@ impl Presence {
         }
     }
 
-    /// Returns `None` if the user has too many sockets.
+    /// Registers a socket, and marks its user as online. Returns `None` if the user already has too
+    /// many sockets.
     pub(crate) fn connect<'a>(&'a self, user: &'a UserName) -> Option<Online<'a>> {
         let mut local = self.local.lock();
         let sockets = local.entry(user.clone()).or_default();
@@ -93,7 +97,8 @@ impl Presence {
     /// Applies a change that another node has sent.
     pub(crate) fn apply(&self, node: u64, change: PresenceChange) {
         let mut remote = self.remote.lock();
-        // A node that comes back must not revive the users that it had.
+        // Forget expired nodes first. Otherwise, a hint from a node that comes back would make its
+        // old list of users count as online again.
         remote.retain(|_, node| node.is_alive());
 
         let heard_at = Instant::now();
@@ -114,7 +119,7 @@ impl Presence {
         self.requested.notify_one();
     }
 
-    /// Sends the complete lists. Never returns.
+    /// Sends this node's complete list of users, periodically and on request. Never returns.
     pub(crate) async fn announce(&self) {
         loop {
             let _ = timeout(ANNOUNCE_EVERY, self.requested.notified()).await;

@@ -64,7 +64,7 @@ impl Publisher {
         }
     }
 
-    /// Returns the number of the message when it is durable.
+    /// Stores a message, and returns its sequence number once the message is durable.
     pub(crate) async fn publish(
         &self,
         conversation: &ConversationId,
@@ -85,7 +85,8 @@ impl Publisher {
         let stored = draft.store(&mut tx, conversation, sender, seq).await;
         let at = match stored {
             Ok(at) => at,
-            // Whatever has changed since the original was stored, a retry must get its number.
+            // The draft may be a retry of a stored message. A retry must get the original's number,
+            // even if the sender has been blocked or removed since then.
             Err(problem) => {
                 return draft.find_original(tx, conversation, sender).await?.ok_or(problem);
             }
@@ -115,7 +116,7 @@ impl Draft {
         Ok(())
     }
 
-    /// Returns the time of the new message.
+    /// Inserts the draft as message number `seq`, and returns its timestamp.
     async fn store(
         &self,
         tx: &mut Tx,
@@ -126,12 +127,14 @@ impl Draft {
         let data = self.data(tx, conversation, sender).await?;
         let message = NewMessage { conversation, sender, client_id: &self.client_id, data: &data };
 
-        // Nobody can leave a direct conversation.
+        // The insert does not say why it refused a message. Nobody can leave a direct conversation,
+        // so report a block there, and a missing membership in a group.
         let rejection = if conversation.peer_of(sender).is_some() { blocked } else { not_a_member };
         messages::insert(tx, &message, seq).await?.ok_or_else(rejection)
     }
 
-    /// Ends a transaction that has stored nothing. Returns the number of the message of which this draft is a retry.
+    /// Returns the sequence number of the original message if this draft is a retry. Ends `tx`,
+    /// which must not have stored a message.
     async fn find_original(
         &self,
         mut tx: Tx,
@@ -144,8 +147,9 @@ impl Draft {
             return Err(invalid("client_id", "a new id for a different message"));
         }
 
-        // A rollback would also give the number back. But with SQLite, the original may be part of a group commit that is
-        // still under way, and only a commit waits for that.
+        // Undo the increment and commit, although a rollback would also release the sequence
+        // number. With SQLite, the original may be part of a group commit that is still under way,
+        // and only a commit makes us wait for it before we acknowledge the message.
         conversations::advance(&mut tx, conversation, -1).await?;
         tx.commit().await?;
         Ok(Some(seq))
@@ -155,7 +159,7 @@ impl Draft {
         self.attachment.as_ref().map(|id| format!("/conversations/{conversation}/attachments/{id}"))
     }
 
-    /// Returns what the members get.
+    /// Builds the JSON that members receive, and marks the attachment as sent if there is one.
     async fn data(
         &self,
         tx: &mut Tx,
@@ -165,7 +169,8 @@ impl Draft {
         let mut data = json!({ "client_id": self.client_id, "text": self.text });
         let Some(attachment) = &self.attachment else { return Ok(data) };
 
-        // The error about the attachment would tell a stranger that the conversation exists.
+        // Check membership before the attachment, because an error about the attachment would
+        // reveal to a stranger that the conversation exists.
         if !members::names(tx, conversation).await?.contains(sender) {
             return Err(not_a_member());
         }

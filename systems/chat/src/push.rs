@@ -1,14 +1,15 @@
-//! Push messages for members who have not confirmed a message. The receipt decides, and not presence, because a phone
-//! that has lost its network still looks connected.
+//! Push messages for members who have not confirmed a message. We go by receipts instead of
+//! presence, because a phone that has lost its network still looks connected.
 //!
 //! One request for each message and member would turn 50 lines to a group of 500 into 25,000 requests, and all other
 //! users would wait behind them. So the fan-out has two stages, and each bounds the work:
 //!
 //! 1. A conversation has one pending [`Round`], which covers all of its new messages (coalescing). The more members a
 //!    round reaches, the longer the pause before the next one.
-//! 2. A round adds one [`Push`] for each member who needs one. These jobs belong to the sender, and the queue gives
-//!    senders equal shares (fair queueing). A rate limit for each sender keeps the backlog here: `notify` cannot tell
-//!    the senders apart, so its queue would not be fair.
+//! 2. A round enqueues one [`Push`] for each member who needs one. These jobs belong to the sender,
+//!    and the queue gives senders equal shares (fair queueing). A rate limit for each sender keeps
+//!    any backlog in our queue instead of passing it on to `notify`, which cannot tell our senders
+//!    apart and so could not be fair to them.
 
 mod notify;
 
@@ -29,22 +30,25 @@ use crate::ids::{ConversationId, Seq, UserName};
 use crate::options::Options;
 use crate::rate_limit::RateLimits;
 
-/// With this pause, a group of 500 that is offline has at most one round in 25 seconds, however active it is.
+/// How much each recipient adds to the pause after a round. A group with 500 offline members thus
+/// has at most one round every 25 seconds, however active it is.
 const PAUSE_PER_RECIPIENT: Duration = Duration::from_millis(50);
 
-/// No round asks for a longer pause, so a longer one means that the clock has jumped back.
+/// An upper bound for the pause after a round. If a stored pause is longer, the clock has jumped
+/// back, and we ignore the pause.
 const MAX_PAUSE: Duration = Duration::from_secs(30);
 
-/// After this time, a push message is of little use.
+/// How long we keep trying to send a push message. After that, it is of little use.
 const TTL: Duration = Duration::from_hours(1);
 
-/// With the default backoff, the attempts cover the [`TTL`].
+/// The number of attempts for each job, which with the default backoff is enough to cover the
+/// [`TTL`].
 const ATTEMPTS: u32 = 16;
 
-/// A push message counts the messages up to this number.
+/// The highest count of new messages that a push message shows, as in "100 or more".
 const MAX_COUNT: u32 = 100;
 
-/// Finds the members of a conversation who need a push message.
+/// A job that finds the members of a conversation who need a push message.
 #[derive(Serialize, Deserialize)]
 struct Round {
     id: ConversationId,
@@ -57,7 +61,8 @@ impl Job for Round {
     const QUEUE: &str = "push";
 }
 
-/// Tells one member what they lack. The text is chosen when the job runs, so a job that waits stays current.
+/// A job that sends one member a push message about their undelivered messages. The text is chosen
+/// when the job runs, so it is up to date even if the job had to wait.
 #[derive(Serialize, Deserialize)]
 struct Push {
     conversation: ConversationId,
@@ -109,7 +114,8 @@ impl Pushes {
         Ok(Some(pushes))
     }
 
-    /// Returns the job for a new message. The queue drops it if the conversation has a pending round.
+    /// Returns the [`Round`] job to enqueue for a new message. The queue drops the job if the
+    /// conversation already has a pending round.
     pub(crate) fn round_for(&self, id: &ConversationId, seq: Seq) -> NewJob {
         Round { id: id.clone(), seq, traceparent: trace::current() }.after(self.delay)
     }
@@ -133,12 +139,14 @@ impl Pushes {
             new_jobs.extend(recipients.into_iter().map(|user| round.push_to(user, &last.sender)));
         }
 
-        // The other messages are too young, or came during the pause. A postponed job would lose its key, and rounds
-        // would pile up, so this is a new one.
+        // Schedule another round for any remaining messages, which are too recent or arrived during
+        // the pause. Enqueue a new job instead of postponing this one, because a postponed job
+        // loses its deduplication key, and rounds would pile up.
         if let Some(next) = pushes::first_after(&mut tx, id, pushed).await? {
             let age = Duration::from_millis(next.age.try_into().unwrap_or(0));
             let wait = self.delay.saturating_sub(age).max(pause.min(MAX_PAUSE));
-            // A round that has only waited for the pause keeps its trace.
+            // Keep the trace only if the next round is still for the same message, which happens
+            // when this round just had to wait for the pause.
             let traceparent = round.traceparent.clone().filter(|_| next.seq == round.seq);
             let round = Round { id: id.clone(), seq: next.seq, traceparent };
             new_jobs.push(round.after(wait).owner(next.sender.client()));
@@ -151,10 +159,12 @@ impl Pushes {
 
     async fn send(self: Arc<Self>, push: Push) -> Result<(), JobError> {
         let Push { conversation, user, .. } = &push;
-        // This holds a worker for milliseconds, and the next free one goes to the sender whose turn it is.
+        // Wait for the sender's rate limit. This blocks a worker for only milliseconds, and the
+        // fair queue gives the next free worker to whichever sender's turn it is.
         self.limits.pushes.until_ready(&Client::current()).await;
 
-        // The member may have confirmed the messages, left, or blocked their sender since the round.
+        // Look the messages up only now, because the member may have confirmed them, left the
+        // group, or blocked their sender since the round.
         let summary = pushes::summary(&self.db, conversation, user, MAX_COUNT).await?;
         let Some(Summary { last, count }) = summary else { return Ok(()) };
 
@@ -163,7 +173,8 @@ impl Pushes {
             MAX_COUNT => format!("{} ({count} or more new messages)", last.sender),
             _ => format!("{} ({count} new messages)", last.sender),
         };
-        // The key names the content, so all jobs that have piled up during an outage cause one push message.
+        // Derive the idempotency key from the content, so that jobs that have piled up during an
+        // outage result in only one push message.
         let key = format!("{conversation} {user} {} {} {count}", last.seq, last.at);
         self.notify.send(Notification { user, key, title, text: last.preview() }).await
     }

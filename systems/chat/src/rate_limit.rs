@@ -1,12 +1,16 @@
 //! The rate limits and bulkheads of each user. They are keyed by user, so that more sockets give nobody a larger share.
 //!
-//! A penalty must not cause more of the work that it punishes. If an empty bucket closed the socket, the client would
-//! reconnect, repeat all of its subscriptions, and empty the bucket again, forever (a metastable failure). So:
+//! The penalty for exceeding a limit must not cause even more work. If we closed the socket
+//! whenever a token bucket was empty, the client would reconnect, repeat all of its subscriptions,
+//! and empty the bucket again, forever (a metastable failure). These rules prevent that:
 //!
-//! * Subscriptions have their own, much larger limit. They are cheap, because those of one frame share a query.
+//! * Subscriptions have their own, much larger limit. They are cheap, because all subscriptions in
+//!   a frame share a query.
 //! * A command beyond a limit gets a temporary error, and the client retries only that command, with its own backoff.
-//! * Even errors take CPU time. Beyond a rate of errors, the user's sockets are read more slowly (backpressure).
-//! * Only a socket that ignores 1,000 errors is closed. The next socket starts at 0 again, so this cannot feed itself.
+//! * Even errors take CPU time, so if a user causes too many per second, we read from their sockets
+//!   more slowly (backpressure).
+//! * Only a socket that ignores 1,000 errors is closed. The next socket starts counting at 0, so
+//!   one disconnect does not lead to the next.
 
 use std::time::Duration;
 
@@ -23,14 +27,15 @@ const MAX_STRIKES: u32 = 1000;
 
 pub(crate) struct RateLimits {
     pub(crate) messages: RateLimiter,
-    /// The users that one user adds to conversations.
+    /// Limits how many users one user can add to conversations.
     pub(crate) invitations: RateLimiter,
     pub(crate) uploads: RateLimiter,
     /// Bounds the memory of all running uploads.
     pub(crate) running_uploads: Bulkhead,
-    /// The push messages that one sender causes.
+    /// Limits the push messages that one sender causes.
     pub(crate) pushes: RateLimiter,
-    /// The KiB of messages that a user gets, because one cheap subscription can ask for a whole history.
+    /// Limits the KiB of messages that are sent to a user, because one cheap subscription can ask
+    /// for a whole history.
     deliveries: RateLimiter,
     commands: RateLimiter,
     subscriptions: RateLimiter,
@@ -42,7 +47,8 @@ impl RateLimits {
     pub(crate) fn new(messages: &[Limit]) -> Result<Self, Error> {
         let (first, others) = messages.split_first().ok_or("--limit is missing")?;
         let messages = others.iter().copied().fold(Plan::new("messages", *first), Plan::and);
-        // Two for each conversation: the write that holds its row, and the next one. More would occupy connections.
+        // Allow two writes per conversation: the one that holds the row lock, and the next in line.
+        // Any more would only tie up database connections while they wait.
         let writers = Bulkhead::builder(u32::MAX).max_per_key(2);
 
         Ok(Self {
@@ -51,19 +57,22 @@ impl RateLimits {
             invitations: RateLimiter::new(TokenBucket::per_hour(2000)),
             // A whole album at once, and then one file every 6 s.
             uploads: RateLimiter::new(TokenBucket::per_hour(600).burst(200)),
-            // It takes 16 users to fill the node.
+            // With 64 uploads in total and 4 per user, it takes 16 users to occupy all slots.
             running_uploads: Bulkhead::builder(64).max_per_key(4).build(),
-            // The small burst spreads a large group over seconds, so other senders get their turn at notify.
+            // The small burst spreads a large group's push messages over seconds, so that other
+            // senders' messages reach `notify` in between.
             pushes: RateLimiter::new(TokenBucket::per_second(200).burst(50)),
             // 32 MiB to catch up after an absence, and then 2 MiB per second.
             deliveries: RateLimiter::new(TokenBucket::per_second(2048).burst(32 * 1024)),
             // Faster than anybody types. The burst covers the receipts of an app that reconnects.
             commands: RateLimiter::new(TokenBucket::per_second(20).burst(2000)),
-            // An app with 200 conversations has 400 channels. It can reconnect 20 times in a row, and then each second.
+            // An app with 200 conversations subscribes to 400 channels. This lets it reconnect 20
+            // times in a row, and then once per second.
             subscriptions: RateLimiter::new(TokenBucket::per_second(500).burst(8200)),
             // Rejections are cheap, so only a flood of them is slowed down.
             rejections: RateLimiter::new(TokenBucket::per_second(1000).burst(2000)),
-            // All members of a large group can write at once, and wait as long as they would for the database.
+            // The queue is long enough for all members of a large group to write at once. They wait
+            // here for as long as they would wait for the database.
             writers: writers.queue(10_000, Duration::from_secs(10)).build(),
         })
     }
@@ -75,12 +84,12 @@ impl RateLimits {
     }
 }
 
-/// What a socket asks for.
+/// What a socket's input costs against the user's rate limits.
 #[derive(Clone, Copy)]
 pub(crate) enum Cost {
     /// A command that counts this many times.
     Command(u32),
-    /// This many subscriptions, and their query.
+    /// A batch of this many subscriptions. Their shared query counts as one more.
     Subscriptions(u32),
 }
 
@@ -122,10 +131,11 @@ impl<'a> Throttle<'a> {
         Admission::Reject(problem)
     }
 
-    /// Waits until the user may get a frame of messages.
+    /// Waits until the user's bandwidth limit allows sending them a frame of this size.
     pub(crate) async fn wait_to_send(&self, bytes: usize) {
         let cost = u32::try_from(bytes.div_ceil(1024)).unwrap_or(u32::MAX);
-        // It fails only for a cost above the burst, and a frame is far smaller.
+        // Ignore the result. The wait fails only if the cost exceeds the burst, and a frame is far
+        // smaller than that.
         let _ = self.limits.deliveries.until_ready_n(self.user, cost).await;
     }
 

@@ -27,21 +27,25 @@ pub(crate) enum Topic {
 pub(crate) struct Subscription {
     pub(crate) channel: Channel,
     snapshot: SharedSnapshot,
-    /// The first version of the members that it has not seen. Older snapshots may not know the subscriber yet.
+    /// The lowest members version that this subscription has not processed yet. Snapshots with a
+    /// lower version are not checked for membership, because they may be from before the subscriber
+    /// joined.
     next_version: MembersVersion,
     is_member: bool,
     /// The receipt that was sent last.
     receipt: Option<Receipt>,
     /// The last message that existed before the subscription.
     backlog_end: Seq,
-    /// The last message that was sent, that a ping has followed, and that a pong has confirmed.
+    /// The last message that was sent, the last that was sent before a ping, and the last that a
+    /// pong has confirmed.
     sent: Seq,
     pinged: Seq,
     confirmed: Seq,
 }
 
 pub(crate) enum Update {
-    /// Messages that begin before the subscription, at a position that the client has chosen.
+    /// A range of messages whose start was already stored when the client subscribed. Other sockets
+    /// are unlikely to need the same range.
     Backlog(RangeInclusive<Seq>),
     /// New messages, which the other sockets of the conversation also need.
     Live(RangeInclusive<Seq>),
@@ -70,7 +74,7 @@ impl Subscription {
         }
     }
 
-    /// Returns the next thing that the client lacks, and counts it as sent.
+    /// Returns the next update to send to the client, and records it as sent.
     pub(crate) fn next(&mut self, user: &UserName) -> Option<Update> {
         let snapshot = self.snapshot.lock().clone();
         let head = snapshot.head;
@@ -104,7 +108,8 @@ impl Subscription {
         self.pinged = self.sent;
     }
 
-    /// Counts all messages before the last ping as delivered. Returns the last one, unless it was confirmed before.
+    /// Counts all messages before the last ping as delivered. Returns the last of them, or `None`
+    /// if they were all confirmed already.
     pub(crate) fn confirm(&mut self) -> Option<Seq> {
         (self.confirmed < self.pinged).then(|| {
             self.confirmed = self.pinged;

@@ -20,7 +20,7 @@ const MAX_UNCONFIRMED_BYTES: usize = 32 * 1024;
 
 pub(crate) struct Window {
     pinged_at: Instant,
-    /// The bytes that the expected pong will confirm.
+    /// The bytes that were sent before the unanswered ping, or `None` if no pong is expected.
     before_ping: Option<usize>,
     after_ping: usize,
 }

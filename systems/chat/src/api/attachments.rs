@@ -52,7 +52,7 @@ pub(super) async fn download(
     app.memberships.check(&conversation, &user).await?;
 
     let response = app.attachments.respond(&conversation, &parse(attachment)?, &headers).await?;
-    // A cache in front of the server must not answer for users who are not members.
+    // Forbid shared caching, or a proxy could serve the attachment to users who are not members.
     Ok(([(CACHE_CONTROL, "private, no-cache")], response))
 }
 
@@ -66,7 +66,8 @@ pub(super) async fn list(
     Ok(Json(json!({ "used": bytes, "quota": app.options.quota, "attachments": page })))
 }
 
-/// Needs no membership, so that users can also free what they have sent to groups that they have left.
+/// Deletes one of the user's own attachments. This does not check membership, so that users can
+/// also free the space of uploads to groups that they have left.
 pub(super) async fn delete(
     app: Shared,
     User(user): User,
@@ -76,7 +77,7 @@ pub(super) async fn delete(
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// Returns the type of an upload if browsers can show it safely.
+/// Returns an upload's media type, or `None` unless browsers can safely display that type.
 fn media_type(request: &HeaderMap) -> Option<String> {
     let safe = safe_headers(request.get(CONTENT_TYPE)?.to_str().ok()?);
     let media_type = safe.get(CONTENT_TYPE)?.to_str().ok()?;

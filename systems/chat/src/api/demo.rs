@@ -11,7 +11,8 @@ use tokio::time::Instant;
 use super::Shared;
 use crate::error::Result;
 
-/// Returns a token for the second phone, since a browser has only one cookie.
+/// Returns a token with which the demo's second phone acts as Bob. That phone cannot use the
+/// session cookie, which already belongs to the operator.
 pub(super) async fn bob(app: Shared, operator: Operator) -> Result<Json<Value>> {
     let token = app.accounts.impersonate(&operator, "bob", Duration::from_hours(24)).await?;
     Ok(Json(json!({ "token": token })))

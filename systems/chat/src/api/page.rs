@@ -1,4 +1,4 @@
-//! The page with the phones. Its files are in the directory `web`.
+//! The demo page with two phones, whose files are in the `web` directory.
 
 use common::{Page, accounts};
 

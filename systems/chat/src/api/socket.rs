@@ -1,4 +1,4 @@
-//! The lifecycle of a WebSocket: the upgrade, the command `connect`, the session, and the close.
+//! The lifecycle of a WebSocket: the upgrade, the `connect` command, the session, and the close.
 
 mod commands;
 mod frames;
@@ -39,18 +39,20 @@ pub(super) async fn upgrade(
     }
 
     let upgrade = upgrade
-        // A client retries a failed upgrade forever. Only a close frame can tell it that there is no Protobuf.
+        // Accept the Protobuf subprotocol although we do not support it. Clients retry a failed
+        // upgrade forever, but they give up when we send a close frame with the reason.
         .protocols(["centrifuge-json", "centrifuge-protobuf"])
-        // The default buffer has 128 KiB, which is more than 1 GB for 10,000 sockets.
+        // The default buffer of 128 KiB would add up to more than 1 GB for 10,000 sockets.
         .read_buffer_size(1024)
         .max_frame_size(MAX_FRAME)
         .max_message_size(MAX_FRAME);
 
-    // The socket outlives its request, so it must keep the trace, and the client whose share checks its token.
+    // The socket outlives this request, so carry two things over to its task: the trace, and the
+    // client whose share of the database is used to check the socket's token.
     let traceparent = trace::current();
     let client = Client::current().unwrap_or_else(|| Client::network("unknown"));
     Ok(upgrade.on_upgrade(|socket| {
-        // Without the box, each layer of futures would reserve the memory for its own copy.
+        // Box the future, or each future that wraps it would reserve memory for its own copy.
         trace::within(traceparent, client.scope(Box::pin(serve(app, account, socket))))
     }))
 }
@@ -86,7 +88,8 @@ async fn connect(
     let user = UserName::from(&account);
     let (epoch, end_of_epoch) = app.failover.epoch();
     tokio::select! {
-        // A session that took one more step could report the lost messages again, and so end the next epoch too.
+        // Check for the end of the epoch first. If the session ran one more step, it could report
+        // the same lost messages again, which would end the next epoch, too.
         biased;
         () = end_of_epoch => Err(Close::NEW_EPOCH),
         () = app.accounts.revoked(&account) => Err(Close::UNAUTHORIZED),

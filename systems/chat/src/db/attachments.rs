@@ -1,4 +1,5 @@
-//! The conversation, the owner, and the type of each attachment. Its content is an object.
+//! The conversation, the owner, and the media type of each attachment. The content itself is in the
+//! object store.
 
 use common::db::{self, Db, Tx, sql};
 use serde::Serialize;

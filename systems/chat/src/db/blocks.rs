@@ -39,7 +39,7 @@ pub(crate) async fn exists(tx: &mut Tx, one: &UserName, other: &UserName) -> Res
     .await
 }
 
-/// Adds a block unless it exists, and returns how many the blocker then has.
+/// Adds a block unless it already exists, and returns how many users `blocker` has now blocked.
 pub(crate) async fn insert(tx: &mut Tx, blocker: &UserName, user: &UserName) -> Result<usize> {
     // Without the lock, concurrent transactions would not count each other's rows.
     tx.lock(&format!("blocks:{blocker}")).await?;

@@ -70,7 +70,8 @@ impl FromRow for Change {
     }
 }
 
-/// Returns the conversations whose head differs from the known one. One that no longer exists has negative counters.
+/// Returns the conversations whose head in the database differs from the head in `known`. A
+/// conversation that no longer exists is returned with negative counters.
 pub(crate) async fn changes(db: &Db, known: &[(ConversationId, Head)]) -> Result<Vec<Change>> {
     if known.is_empty() {
         return Ok(Vec::new());
@@ -103,7 +104,7 @@ pub(crate) async fn insert(
     Ok(tx.execute(insert).await? > 0)
 }
 
-/// Locks a conversation, and changes its last sequence number by `step`. Returns the new one.
+/// Locks a conversation, adds `step` to its last sequence number, and returns the result.
 pub(crate) async fn advance(tx: &mut Tx, id: &ConversationId, step: i64) -> Result<Option<Seq>> {
     tx.optional(sql!(
         "update conversations set last_seq = last_seq + :step where id = :id returning last_seq",
@@ -113,7 +114,7 @@ pub(crate) async fn advance(tx: &mut Tx, id: &ConversationId, step: i64) -> Resu
     .await
 }
 
-/// A conversation whose members or receipts this transaction changes.
+/// A conversation whose row the transaction has locked, in order to change its members or receipts.
 pub(crate) struct Locked {
     pub(crate) owner: Option<UserName>,
     pub(crate) last_seq: Seq,
@@ -126,7 +127,8 @@ pub(crate) async fn lock(tx: &mut Tx, id: &ConversationId) -> Result<Option<Lock
         .await
 }
 
-/// Locks a conversation, and raises the version of its members, which makes all nodes load them again.
+/// Locks a conversation and increments its `members_version`, which makes all nodes reload its
+/// members.
 pub(crate) async fn touch_members(tx: &mut Tx, id: &ConversationId) -> Result<Option<Locked>> {
     tx.optional(sql!(
         "update conversations set members_version = members_version + 1 where id = :id
@@ -136,7 +138,7 @@ pub(crate) async fn touch_members(tx: &mut Tx, id: &ConversationId) -> Result<Op
     .await
 }
 
-/// Gives a group to the member whose name comes first.
+/// Transfers the ownership of a group to the member whose name sorts first.
 pub(crate) async fn pass_on(tx: &mut Tx, id: &ConversationId) -> Result<()> {
     let update = sql!(
         "update conversations set owner = (select min(member) from members where conversation = :id)

@@ -1,4 +1,4 @@
-//! The evidence of a failover.
+//! The queries with which a node detects a database failover.
 
 use std::collections::BTreeSet;
 
@@ -7,28 +7,30 @@ use common::db::{self, Db, Sql, sql};
 use super::Result;
 use crate::ids::{ConversationId, Seq};
 
-/// Names the history of the database since it was created or restored.
+/// An identifier of the database's history since it was created or restored, which changes with
+/// each failover that we detect.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct Lineage {
     /// PostgreSQL begins a new timeline whenever it promotes a standby. SQLite has only one.
     pub(crate) timeline: String,
-    /// Changes whenever a node finds that commits were lost.
+    /// A name that is replaced with a random one whenever a node finds that commits were lost.
     pub(crate) name: String,
 }
 
 db::from_row!(Lineage { timeline, name });
 
-/// A message that the database once had. With its time, it differs from a later message with the same number.
+/// A message that a node has seen in the database, and whose disappearance proves that commits were
+/// lost. Its timestamp distinguishes it from a later message that reuses its sequence number.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Witness {
-    /// First, so that the order is by time.
+    /// The message's timestamp. This field comes first, so that witnesses sort by time.
     pub(crate) at: i64,
     pub(crate) conversation: ConversationId,
     pub(crate) seq: Seq,
 }
 
 pub(crate) async fn lineage(db: &Db) -> Result<Lineage> {
-    // The name of a WAL file begins with its timeline.
+    // PostgreSQL's current timeline is the first eight digits of the name of its WAL file.
     db.one(Sql::per_dialect(
         "select '1' as timeline, name from failovers",
         "select ltrim(substr(pg_walfile_name(pg_current_wal_lsn()), 1, 8), '0') as timeline, name

@@ -7,7 +7,7 @@ use super::members::Receipt;
 use super::{PAGE, Result};
 use crate::ids::{ConversationId, UserName};
 
-/// Ends a membership, and keeps its receipt.
+/// Moves a member to `former_members`, which keeps their receipt in case they return.
 pub(crate) async fn retire(
     tx: &mut Tx,
     id: &ConversationId,
@@ -44,7 +44,7 @@ pub(crate) async fn take(
     Ok(row.map(|(delivered, read, has_left)| (Receipt { delivered, read }, has_left)))
 }
 
-/// A group that a user has left, and to which nobody can add them.
+/// A group that a user has left, and to which they cannot be added until they allow it.
 #[derive(Serialize)]
 pub(crate) struct Departure {
     id: ConversationId,

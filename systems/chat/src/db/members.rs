@@ -18,7 +18,8 @@ pub(crate) struct Member {
 }
 
 impl Member {
-    /// Returns the receipt, unless the viewer is blocked. It would show when this member is online.
+    /// Returns this member's receipt, or `None` if they have blocked `viewer`. Receipts would
+    /// reveal to a blocked user when this member is online.
     pub(crate) fn receipt_for(&self, viewer: &UserName) -> Option<Receipt> {
         (!self.blocked.contains(viewer)).then_some(self.receipt)
     }
@@ -41,7 +42,8 @@ impl Receipt {
     }
 }
 
-/// A conversation at a moment at which a user was its member.
+/// A user's membership in a conversation, with the state that the conversation had when the
+/// membership was read.
 pub(crate) struct Membership {
     pub(crate) id: ConversationId,
     pub(crate) head: Head,
@@ -76,7 +78,8 @@ pub(crate) async fn memberships(
 
 /// Returns the members of each conversation that has any.
 ///
-/// One statement reads receipts and blocks, so a receipt that is newer than a block never comes without it.
+/// Receipts and blocks are read in one statement. With two statements, we could miss a new block
+/// but see a receipt stored after it, and show that receipt to the blocked user.
 pub(crate) async fn of_each(
     db: &Db,
     ids: &[&ConversationId],
@@ -113,7 +116,8 @@ pub(crate) async fn visible_to(
     id: &ConversationId,
     user: &UserName,
 ) -> Result<Vec<UserName>> {
-    // The order makes the database use the index of senders, and not read the whole history.
+    // `order by client_id` makes the database use the index on `(conversation, sender, client_id)`,
+    // instead of scanning the conversation's whole history.
     db.all(sql!(
         "select member from members
          where conversation = :id

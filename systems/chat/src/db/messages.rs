@@ -17,7 +17,7 @@ pub(crate) struct NewMessage<'a> {
     pub(crate) data: &'a Value,
 }
 
-/// Adds a message, and returns its time.
+/// Inserts a message, and returns its timestamp.
 ///
 /// Returns `None` if the sender has used the `client_id` before or is not a member, or if a block closes the direct
 /// conversation. These checks are part of the statement, so that an ordinary message needs no query for them.
@@ -72,14 +72,15 @@ pub(crate) async fn range(
     .await
 }
 
-/// Writes into the inbox of each user that `actor` has added them to a conversation.
+/// Adds a message to each user's inbox, saying that `actor` has added them to a conversation.
 pub(crate) async fn announce_join(
     tx: &mut Tx,
     id: &ConversationId,
     actor: &UserName,
     users: &BTreeSet<UserName>,
 ) -> Result<()> {
-    // All transactions lock the inboxes in the order of the set, so they cannot deadlock.
+    // `users` is sorted, so all transactions lock the inboxes in the same order and cannot
+    // deadlock.
     let advance = sql!(
         "insert into conversations(id, last_seq) values :inboxes
          on conflict(id) do update set last_seq = conversations.last_seq + 1

@@ -1,4 +1,4 @@
-//! Who needs a push message, and what it says.
+//! The queries that decide who needs a push message, and what it says.
 
 use std::time::Duration;
 
@@ -8,17 +8,17 @@ use super::Result;
 use crate::ids::{ConversationId, Seq, UserName};
 use crate::message::Message;
 
-/// A message that no round has covered yet.
+/// A message that no round of push messages has covered yet.
 pub(crate) struct Unpushed {
     pub(crate) seq: Seq,
     pub(crate) sender: UserName,
-    /// In milliseconds. It is negative if the clock has jumped back.
+    /// The message's age in milliseconds, which can be negative if the clock has jumped back.
     pub(crate) age: i64,
 }
 
 db::from_row!(Unpushed { seq, sender, age });
 
-/// What the rounds of a conversation have done so far.
+/// How far a conversation's rounds of push messages have got.
 pub(crate) struct Progress {
     pub(crate) pushed_seq: Seq,
     /// The milliseconds that are left of the pause after the last round.
@@ -51,7 +51,8 @@ pub(crate) async fn record_round(
     tx.execute(update).await.map(drop)
 }
 
-/// Returns the last message after `pushed` that is at least `min_age` milliseconds old, or that is not after `due`.
+/// Returns the last message after `pushed` that is due for a push message. A message is due if it
+/// is at least `min_age` milliseconds old, or if its sequence number is at most `due`.
 pub(crate) async fn last_due(
     tx: &mut Tx,
     id: &ConversationId,
@@ -84,8 +85,8 @@ pub(crate) async fn first_after(
     .await
 }
 
-/// Returns the members who have not confirmed a message after `pushed` and up to `last`, unless they have written it or
-/// have blocked its sender.
+/// Returns the members who have not confirmed some message after `pushed` and up to `last`. A
+/// member's own messages, and those from senders that they have blocked, do not count.
 pub(crate) async fn recipients(
     tx: &mut Tx,
     id: &ConversationId,
@@ -119,7 +120,9 @@ impl FromRow for Summary {
     }
 }
 
-/// Summarizes the covered messages that a member still lacks, and counts at most `max_count` of them.
+/// Returns the last message that `user` has not confirmed, and how many such messages there are (up
+/// to `max_count`). Only messages that a round has already covered count, and neither the user's
+/// own nor those from blocked senders.
 pub(crate) async fn summary(
     db: &Db,
     id: &ConversationId,

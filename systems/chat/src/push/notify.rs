@@ -1,5 +1,5 @@
-//! The client of the system `notify`. The job queue does the retries, so the policy has only a timeout and a circuit
-//! breaker.
+//! The client for the `notify` service. The job queue does the retries, so the policy has only a
+//! timeout and a circuit breaker.
 
 use std::time::Duration;
 
@@ -19,14 +19,16 @@ use voussoir::tower::{Classify, DefaultClassifier, PolicyLayer, RequestError};
 
 use crate::ids::UserName;
 
-/// For the response headers, and again for a stalled body. Both fit into the 30 s of a job.
+/// The timeout for the response headers, and separately for a stalled body. Together, the two fit
+/// into a job's time limit of 30 s.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The types of two problems that both have status 404.
+/// The problem types that distinguish two errors that `notify` both reports with status 404.
 const UNKNOWN_USER: &str = "urn:voussoir:notify:unknown-person";
 const MISSING_TEMPLATE: &str = "urn:voussoir:notify:unknown-type";
 
-/// The bounds for the time that a job is postponed. The lower one keeps a long queue from spinning during an outage.
+/// The bounds for how long a job is postponed. The minimum keeps the workers from spinning through
+/// a long queue during an outage.
 const MIN_POSTPONE: Duration = Duration::from_secs(5);
 const MAX_POSTPONE: Duration = Duration::from_mins(5);
 
@@ -60,7 +62,8 @@ impl Notify {
             return Err(format!("invalid --notify {url}: expected http://HOST:PORT").into());
         }
 
-        // By default, a breaker opens only while no call succeeds, so one user's errors do not stop the others.
+        // Keep the default rule, which opens the breaker only while no call succeeds. That way,
+        // errors for one recipient do not stop the push messages for everybody else.
         let breaker = CircuitBreaker::builder().observer(observe::tracing("notify"));
         let policy = Policy::builder().timeout(TIMEOUT).breaker(breaker).build()?;
         let layer = PolicyLayer::new(policy).body_timeout(TIMEOUT);
@@ -77,7 +80,7 @@ impl Notify {
         let response = self.post(&notification).await.map_err(|error| self.unanswered(error))?;
         let status = response.status();
         let class = DefaultClassifier.response(status, response.headers());
-        // Reading the body also frees the connection for the next request.
+        // Read the body even after a success, so that the connection can be reused.
         let Problem { kind, detail } = response.json().await.unwrap_or_default();
 
         if status.is_success() {
@@ -98,7 +101,7 @@ impl Notify {
                 tracing::warn!(user = %notification.user, "notify does not know the user");
                 Ok(())
             }
-            // An operator can add the template, and then replay the dead letters.
+            // Make the job a dead letter, which an operator can replay after adding the template.
             (_, MISSING_TEMPLATE) => {
                 self.count("missing_template");
                 Err(JobError::permanent("notify has no template for the type `message`"))
@@ -147,7 +150,8 @@ impl Notify {
         error.into()
     }
 
-    /// Neither an open breaker nor `Retry-After` says anything about this job, so they cost it no attempt.
+    /// Postpones the job without using up one of its attempts, because neither an open breaker nor
+    /// a `Retry-After` header means that anything is wrong with this job.
     fn postpone(&self, wait: Duration) -> JobError {
         self.count("postponed");
         JobError::postpone(wait.clamp(MIN_POSTPONE, MAX_POSTPONE))

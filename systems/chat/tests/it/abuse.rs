@@ -12,7 +12,7 @@ use crate::socket::Socket;
 use crate::support::{CHAT, metrics, new_group, start};
 
 #[tokio::test]
-async fn a_client_that_never_reads_is_closed_and_loses_nothing() {
+async fn a_client_that_never_reads_is_disconnected_and_loses_no_messages() {
     let node = start(&Data::new(), &[]);
     let (id, [ada, bob]) = new_group(&node).await;
     let mut stuck = Socket::subscribed(&node, &bob, &id).await;
@@ -35,7 +35,7 @@ async fn a_client_that_never_reads_is_closed_and_loses_nothing() {
 }
 
 #[tokio::test]
-async fn a_flood_is_closed_while_others_talk() {
+async fn a_flooding_socket_is_closed_while_other_users_keep_chatting() {
     let node = start(&Data::new(), &[]);
     let (id, [ada, first, second, third]) = new_group(&node).await;
     let mut healthy = Socket::subscribed(&node, &ada, &id).await;
@@ -55,7 +55,8 @@ async fn a_flood_is_closed_while_others_talk() {
     }
 }
 
-/// Sends one frame with `count` copies of a command. Returns how many were accepted. The others must be temporary errors.
+/// Sends one frame with `count` copies of a command, and returns how many were accepted. Asserts
+/// that the rest got the temporary rate limit error.
 async fn accepted(socket: &mut Socket, method: &str, id: &str, count: usize) -> usize {
     let line = json!({ "id": 1, method: { "channel": format!("chat:{id}") } });
     socket.send(vec![line.to_string(); count].join("\n")).await;
@@ -81,6 +82,7 @@ async fn a_flood_of_subscriptions_is_limited_across_sockets() {
     loop {
         let count = accepted(&mut Socket::of(&node, &eve).await, "subscribe", &id, 500).await;
         total += count;
+        // The limit allows a burst of 8,200 subscriptions, and then 500 per second.
         assert!(total as f64 <= 8200.0 + 500.0 * start.elapsed().as_secs_f64());
         if count < 500 {
             break;
@@ -93,13 +95,13 @@ async fn a_flood_of_subscriptions_is_limited_across_sockets() {
 }
 
 #[tokio::test]
-async fn an_app_beyond_its_limit_keeps_its_socket_and_its_messages() {
+async fn a_rate_limited_client_stays_connected_and_still_receives_messages() {
     let node = start(&Data::new(), &[]);
     let (id, [ada, bob]) = new_group(&node).await;
     let mut greedy = Socket::of(&node, &bob).await;
     while accepted(&mut greedy, "history", &id, 200).await == 200 {}
 
-    // This app loads each of its 200 conversations whenever it connects.
+    // Act like an app that loads the history of 200 conversations each time it connects.
     for _ in 0..6 {
         greedy = Socket::subscribed(&node, &bob, &id).await;
         accepted(&mut greedy, "history", &id, 200).await;
@@ -109,7 +111,7 @@ async fn an_app_beyond_its_limit_keeps_its_socket_and_its_messages() {
 }
 
 #[tokio::test]
-async fn more_sockets_allow_no_more_messages() {
+async fn all_sockets_of_a_user_share_one_message_limit() {
     let node =
         Program::start(CHAT, &Data::new(), &["--demo-password", "secret", "--limit", "2/day"]);
     let (id, [ada, bob]) = new_group(&node).await;
@@ -124,7 +126,7 @@ async fn more_sockets_allow_no_more_messages() {
 }
 
 #[tokio::test]
-async fn a_bad_frame_is_closed_with_its_reason() {
+async fn a_bad_frame_closes_the_socket_with_the_matching_code() {
     let node = start(&Data::new(), &[]);
     let (_, [eve]) = new_group(&node).await;
     let malformed =
@@ -147,7 +149,7 @@ async fn a_bad_frame_is_closed_with_its_reason() {
 }
 
 #[tokio::test]
-async fn an_invalid_command_names_its_field_and_changes_nothing() {
+async fn an_invalid_command_gets_an_error_naming_the_field_and_stores_nothing() {
     let node = start(&Data::new(), &[]);
     let (id, [eve]) = new_group(&node).await;
     let mut socket = Socket::of(&node, &eve).await;
@@ -195,7 +197,7 @@ async fn slow_uploads_of_one_user_leave_room_for_others() {
 }
 
 #[tokio::test]
-async fn metrics_count_commands_but_take_no_names_from_clients() {
+async fn metrics_count_commands_and_label_invented_ones_as_unknown() {
     let node = start(&Data::new(), &[]);
     let (id, [eve]) = new_group(&node).await;
     let mut socket = Socket::of(&node, &eve).await;

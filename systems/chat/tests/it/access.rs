@@ -7,7 +7,7 @@ use crate::socket::Socket;
 use crate::support::{User, group, http, new_group, start, users};
 
 #[tokio::test]
-async fn only_members_use_a_conversation() {
+async fn only_members_can_access_a_conversation() {
     let node = start(&Data::new(), &[]);
     let (id, [ada, removed]) = new_group(&node).await;
     let upload = ok(ada.upload(&node, &id, "image/png", b"secret")).await;
@@ -56,7 +56,7 @@ async fn only_members_use_a_conversation() {
 }
 
 #[tokio::test]
-async fn only_the_owner_changes_other_members() {
+async fn only_the_owner_can_add_or_remove_other_members() {
     let node = start(&Data::new(), &[]);
     let (id, [ada, bob, _]) = new_group(&node).await;
     for (user, method, name, expected) in [
@@ -131,7 +131,7 @@ async fn a_socket_needs_a_valid_token_as_long_as_it_is_open() {
 }
 
 #[tokio::test]
-async fn only_operators_of_a_demo_use_its_buttons() {
+async fn demo_routes_need_an_operator_and_are_removed_by_no_demo() {
     let data = Data::new();
     let demo = start(&data, &[]);
     let real = start(&data, &["--no-demo"]);

@@ -42,7 +42,7 @@ async fn pictures_videos_and_voice_notes_reach_the_members() {
 }
 
 #[tokio::test]
-async fn uploads_end_at_the_quota_of_their_owner() {
+async fn concurrent_uploads_cannot_exceed_their_owners_quota() {
     let data = Data::local();
     let node = start(&data, &["--quota", "10kB"]);
     let (id, [ada, bob]) = new_group(&node).await;
@@ -92,7 +92,7 @@ async fn deleting_an_upload_frees_the_quota_even_after_leaving_its_group() {
 }
 
 #[tokio::test]
-async fn after_a_day_only_sent_uploads_are_left() {
+async fn uploads_that_no_message_refers_to_are_deleted_after_a_day() {
     let data = Data::local();
     let node = start(&data, &[]);
     let (id, [ada]) = new_group(&node).await;
@@ -103,7 +103,8 @@ async fn after_a_day_only_sent_uploads_are_left() {
     let message = json!({ "data": { "client_id": "1", "attachment": uploads[0] } });
     assert_eq!(Socket::of(&node, &ada).await.call("publish", &id, message).await["offset"], 1);
 
-    // The last upload looks as if the node had crashed between its object and its row.
+    // Delete the last upload's row, as if the node had crashed after storing the object but before
+    // inserting the row.
     let db = database(&data).await;
     let crashed = uploads[2].as_str();
     db.execute(sql!("delete from attachments where id = :crashed", crashed)).await.unwrap();

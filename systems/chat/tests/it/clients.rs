@@ -9,7 +9,8 @@ use tokio::task::spawn_blocking;
 use crate::socket::Socket;
 use crate::support::{CHAT, User, group, new_group, start, users};
 
-/// The clients lose their connection to `url`, and a second node takes messages meanwhile.
+/// Runs the scripts for Centrifugo's clients. In each script, a client loses its connection to
+/// `url`, and has to recover the messages that are sent through a second node in the meantime.
 async fn run_clients(data: &Data, node: &Program, url: &str, with_python: bool) {
     let second = start(data, &[]);
     let members = [User::operator(node).await, users(node, 0..1).await.remove(0)];
@@ -24,14 +25,14 @@ async fn run_clients(data: &Data, node: &Program, url: &str, with_python: bool) 
 }
 
 #[tokio::test]
-async fn the_clients_of_centrifugo_recover() {
+async fn centrifugo_clients_recover_missed_messages() {
     let data = Data::new();
     let node = start(&data, &[]);
     run_clients(&data, &node, &node.url(""), true).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_clients_also_recover_through_the_gateway() {
+async fn centrifugo_clients_recover_missed_messages_through_the_gateway() {
     let data = Data::new();
     let node = start(&data, &[]);
     let config = format!(
@@ -50,13 +51,13 @@ async fn the_clients_also_recover_through_the_gateway() {
 }
 
 #[tokio::test]
-async fn two_phones_in_a_browser_survive_a_cut() {
+async fn the_demo_page_recovers_after_all_connections_are_cut() {
     let node = start(&Data::new(), &[]);
     client("chat-page.mjs", &[&node.url("")]);
 }
 
 #[tokio::test]
-async fn users_of_the_page_see_members_block_and_leave() {
+async fn the_page_lets_users_list_members_block_and_leave() {
     let node = start(&Data::new(), &[]);
     client("chat-members.mjs", &[&node.url("")]);
 }
@@ -91,7 +92,8 @@ async fn a_client_reloads_its_history_once_after_a_restore() {
     fs::remove_dir_all(data.directory()).unwrap();
     fs::rename(backup, data.directory()).unwrap();
 
-    // Other messages take the numbers that the client has, so only the epoch reveals the restore.
+    // Reuse the sequence numbers that the client has already seen, so that it can detect the
+    // restore only by the new epoch.
     let hidden = start(&data, &[]);
     let mut socket = Socket::of(&hidden, &ada).await;
     for text in ["a", "b", "c"] {

@@ -10,7 +10,8 @@ use crate::support::CHAT;
 
 const SOCKET: &str = "/connection/websocket";
 
-/// What one user's rate limits let them write during an attack, with the indexes, or 2,000 invitations.
+/// The bytes by which one user can grow the database during an attack. This covers the messages
+/// that the rate limits allow, including their indexes, or 2,000 invitations.
 const ROWS: u64 = 5_000_000;
 
 #[test]
@@ -29,7 +30,7 @@ impl System for Chat {
     fn describe(&self) -> Description {
         let mut description = Description::new(CHAT, env!("CARGO_MANIFEST_DIR"), 7800)
             .env(accounts::ENV.0, accounts::ENV.1)
-            // The demo has a button that cuts everybody's connections.
+            // Turn off the demo, which has a route that cuts everybody's connections.
             .options(&["--no-demo", "--add-account", "ada", "--role", "operator"])
             .options(&["--quota", "2MB"])
             .caches(32 << 20)
@@ -39,7 +40,8 @@ impl System for Chat {
             .routes(socket_routes());
 
         if is_long() {
-            // Each message then also causes jobs for push messages. Nothing listens there, and nobody may notice.
+            // Enable push messages, so that each message also enqueues jobs. Nothing listens at
+            // this address, and those failures must not affect the chat's clients.
             description = description.options(&[
                 "--notify",
                 "http://127.0.0.1:1",
@@ -52,7 +54,8 @@ impl System for Chat {
                 .depends_on(Dependency::Postgres, "db_up")
                 .depends_on(Dependency::Redis, "broadcast_up")
                 .depends_on(Dependency::Peer, "db_nodes");
-            // The S3 server takes long to start. Without it, the nodes share a directory beside their own.
+            // The S3 server is slow to start, so only the long run uses it. Otherwise, the nodes
+            // share a directory next to their data directories.
             description = if is_long() {
                 description.depends_on(Dependency::S3, "objects_up")
             } else {
@@ -64,14 +67,16 @@ impl System for Chat {
         description
     }
 
-    /// Creates a group with Ada, who never connects. Adds an image or a history if an example needs one.
+    /// Signs up, and creates a group with Ada, who never connects. Also uploads an image or writes
+    /// some messages if the route under test needs them.
     async fn sign_up(&self, client: &mut Client, role: Role) -> Result {
         accounts::sign_up(client, role).await?;
         let group = json!({ "title": "Group", "members": ["ada"] });
         let group = client.ok(Request::new("POST /conversations").json(&group)).await?;
         client.set("id", &group.field("/id")?);
 
-        // The check of the rate limits puts this into URLs without asking for it.
+        // Set a placeholder id, because the rate limit check puts `{attachment}` into URLs without
+        // declaring that it needs one.
         client.set("attachment", &"0".repeat(32));
         if client.needs("attachment") {
             client.set("secret", "what-only-members-may-see");
@@ -92,7 +97,8 @@ impl System for Chat {
         let message = publish("{unique}", "hello");
         let offset = client.ok(socket("publish", &[message])).await?.field("/publish/offset")?;
 
-        // The suite reads one frame for each line. `send` has no reply, so its frame is the message.
+        // The suite reads one frame for each line that it sends. Add a `send` command, which gets
+        // no reply, so that the frame read for it is the delivered message.
         let reader = client.on_next_node();
         let before = offset.parse::<u64>()? - 1;
         let position = json!({ "channel": "chat:{id}", "recover": true, "offset": before });
@@ -166,7 +172,8 @@ fn publish(client_id: &str, text: &str) -> Value {
     json!({ "id": 1, "publish": { "channel": "chat:{id}", "data": data } })
 }
 
-/// Connects, and sends some lines. The server ignores the query, which gives the request a name in reports.
+/// Builds a request that connects and then sends `lines`. `name` goes into the query string, which
+/// the server ignores, to identify the request in the suite's reports.
 fn socket(name: &str, lines: &[Value]) -> Request {
     let connect = json!({ "id": 1, "connect": { "token": "{token}" } });
     let lines: Vec<_> = [&connect].into_iter().chain(lines).map(Value::to_string).collect();

@@ -9,8 +9,8 @@ use testing::{Data, Postgres, Program, is_long, status};
 use crate::socket::Socket;
 use crate::support::{User, database, group, metrics, random, start, start_cluster, users};
 
-/// Drops the messages after `kept`, and adds others that reuse their numbers. It is one transaction, so no node can
-/// see the state between the two.
+/// Simulates a failover by deleting the messages after `kept`, and inserting `added` new ones that
+/// reuse their numbers. Both happen in one transaction, so no node can see the state in between.
 async fn fail_over(db: &Db, id: &str, kept: i64, added: i64) {
     let mut tx = db.begin().await.unwrap();
     let update =
@@ -31,7 +31,8 @@ async fn fail_over(db: &Db, id: &str, kept: i64, added: i64) {
     tx.commit().await.unwrap();
 }
 
-/// Lets a node send 64 messages from a time when the clock of the database was far ahead.
+/// Makes a node serve 64 messages with timestamps far in the future, as if the database's clock had
+/// jumped back since they were written. The node keeps them as its newest witnesses.
 async fn read_from_the_future(db: &Db, socket: &mut Socket, id: &str) {
     let insert = sql!(
         "with recursive numbers(n) as (select 1 union all select n + 1 from numbers where n < 64)
@@ -60,8 +61,9 @@ async fn recover(
     (socket, reply)
 }
 
-/// The cases differ in how many messages are lost, in how many replace them before a node can look, in whether the
-/// reader is connected meanwhile, in whether the clock has jumped back before, and in the nodes.
+/// The cases vary how many messages are lost, how many replace them before a node checks, whether
+/// the reader is connected at the time, whether the clock has jumped back before, and which nodes
+/// are used.
 #[tokio::test]
 async fn after_lost_commits_clients_are_told_to_reload() {
     let mut random = random();
@@ -94,7 +96,8 @@ async fn after_lost_commits_clients_are_told_to_reload() {
 
         let mut reader = None;
         if is_connected {
-            // A real failover also loses the receipts of the lost messages, so there must be none.
+            // Keep the reader from confirming messages. A real failover would lose their receipts,
+            // too, but `fail_over` does not touch receipts.
             reader.insert(Socket::subscribed(node, &members[1], &id).await).answers_pings = false;
         }
 
@@ -106,12 +109,13 @@ async fn after_lost_commits_clients_are_told_to_reload() {
         }
 
         if has_jumped {
-            // A check passes, after which the node keeps only some witnesses.
+            // Wait for the node's next check, which runs every second and discards older witnesses.
             tokio::time::sleep(Duration::from_millis(1200)).await;
         }
 
         fail_over(&db, &id, kept, added).await;
-        // Another device is back before the node can have noticed. Its position must not count as a receipt.
+        // Reconnect another device before the node is likely to have noticed the loss. Its outdated
+        // position must not be stored as a receipt.
         if let Ok(mut early) = Socket::connect(&written.url(""), &members[1]).await {
             let position = json!({ "channel": format!("chat:{id}"), "recover": true, "epoch": epoch, "offset": kept + lost });
             let _ = early.try_call("subscribe", position).await;
@@ -127,7 +131,8 @@ async fn after_lost_commits_clients_are_told_to_reload() {
             assert_eq!(again["recovered"], true, "the nodes disagree about the epoch");
         }
 
-        // Nothing is skipped from here on, and no cache still has a lost message.
+        // The reader must now get every current message, with none skipped and no lost message
+        // served from a cache.
         Socket::of(node, &members[0]).await.say(&id, "after").await;
         for seq in 1..=kept + added {
             let expected = if seq <= kept { (seq - 1).to_string() } else { "new".to_owned() };
@@ -138,7 +143,7 @@ async fn after_lost_commits_clients_are_told_to_reload() {
 }
 
 #[tokio::test]
-async fn a_member_whose_invitation_was_lost_gets_nothing_more() {
+async fn a_member_whose_invitation_is_lost_in_a_failover_loses_access() {
     let data = Data::new();
     let node = start(&data, &[]);
     let members = users(&node, 0..2).await;
@@ -182,7 +187,8 @@ async fn a_failover_that_loses_the_new_epoch_does_not_bring_back_the_old_one() {
     assert_eq!(recover(&node, &members[0], &id, &first, 1).await.1["recovered"], false);
 }
 
-/// No witness is missing here, so only the timeline can tell.
+/// No message is lost in this test, so the nodes can detect the failover only by PostgreSQL's new
+/// timeline.
 #[tokio::test]
 async fn a_promoted_standby_begins_a_new_epoch_on_old_and_new_nodes() {
     let Some(server) = Postgres::start() else { return };

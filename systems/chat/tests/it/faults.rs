@@ -22,7 +22,8 @@ const WRITERS: usize = 20;
 struct Writer {
     user: User,
     id: String,
-    /// A crash loses no commit, so it must not make anybody reload.
+    /// The epoch at the start of the test. A crash loses no commits, so recovering with this epoch
+    /// must always succeed.
     epoch: serde_json::Value,
     progress: Arc<Progress>,
     acknowledged: Vec<(usize, String)>,
@@ -47,7 +48,8 @@ impl Writer {
         self
     }
 
-    /// Returns when the last message of each writer has arrived.
+    /// Connects, and writes and reads until every writer's last message has arrived, or the socket
+    /// closes.
     async fn session(&mut self, url: &str, draft: &mut Option<String>) -> Result<(), Closed> {
         let mut socket = Socket::connect(url, &self.user).await?;
         let position = json!({ "channel": format!("chat:{}", self.id), "recover": true, "epoch": self.epoch, "offset": self.received.len() });
@@ -78,7 +80,8 @@ impl Writer {
     }
 }
 
-/// Kills a node again and again while 20 users write. All must get exactly the acknowledged messages, in their order.
+/// Repeatedly kills a node while 20 users write, and checks that each user receives exactly the
+/// acknowledged messages, in order.
 async fn write_during_crashes(nodes: &mut [Program], mut other_fault: impl FnMut()) {
     let (rounds, seconds) = if is_long() { (21, 3) } else { (3, 1) };
     let (id, users) = new_group::<WRITERS>(&nodes[0]).await;
@@ -97,7 +100,8 @@ async fn write_during_crashes(nodes: &mut [Program], mut other_fault: impl FnMut
             acknowledged: Vec::new(),
             received: Vec::new(),
         };
-        // Half of the users change their node after a failure. The others keep both nodes in use.
+        // With two nodes, the first ten users switch to the other node after a failure. The other
+        // ten stay with their node, so that both nodes remain in use.
         let nodes = urls.clone().into_iter().cycle().skip(index).step_by(1 + index / 10);
         tokio::spawn(writer.run(nodes))
     }));
@@ -125,12 +129,12 @@ async fn write_during_crashes(nodes: &mut [Program], mut other_fault: impl FnMut
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn crashes_lose_and_repeat_nothing() {
+async fn crashes_neither_lose_nor_duplicate_messages() {
     write_during_crashes(&mut [start(&Data::new(), &[])], || {}).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn crashes_of_two_nodes_and_redis_lose_and_repeat_nothing() {
+async fn crashes_of_two_nodes_and_redis_neither_lose_nor_duplicate_messages() {
     struct Redis(Child);
 
     impl Drop for Redis {
@@ -198,7 +202,7 @@ async fn each_restore_makes_old_positions_invalid() {
 }
 
 #[tokio::test]
-async fn a_stop_asks_clients_to_connect_again() {
+async fn a_graceful_shutdown_tells_clients_to_reconnect() {
     let node = start(&Data::new(), &[]);
     let mut socket = Socket::of(&node, &User::operator(&node).await).await;
     node.stop();
@@ -206,7 +210,7 @@ async fn a_stop_asks_clients_to_connect_again() {
 }
 
 #[tokio::test]
-async fn a_clock_that_jumps_by_a_year_changes_no_order() {
+async fn messages_stay_in_order_when_the_clock_jumps_by_a_year() {
     let Some(clock) = FakeClock::new("+0") else { return };
     let node = clock.start(CHAT, &Data::new(), &OPTIONS);
     let (id, [ada, bob]) = new_group(&node).await;

@@ -1,4 +1,4 @@
-//! Tests of the program `chat`, as clients see it.
+//! Tests of the `chat` program, as clients see it.
 
 mod abuse;
 mod access;

@@ -34,7 +34,7 @@ async fn a_block_closes_the_direct_conversation_until_it_is_lifted() {
 }
 
 #[tokio::test]
-async fn a_member_sees_the_others_and_leaves_on_all_devices() {
+async fn leaving_a_group_unsubscribes_all_devices_and_updates_the_lists() {
     let node = start(&Data::new(), &[]);
     let (id, [ada, bob, _]) = new_group(&node).await;
     let mut devices =
@@ -53,7 +53,7 @@ async fn a_member_sees_the_others_and_leaves_on_all_devices() {
 }
 
 #[tokio::test]
-async fn the_ticks_of_a_blocked_user_do_not_depend_on_the_blocker() {
+async fn receipts_shown_to_a_blocked_user_ignore_the_blocker() {
     let node = start(&Data::new(), &[]);
     let (id, [eve, bob, ada]) = new_group(&node).await;
     let mut socket = Socket::of(&node, &eve).await;
@@ -73,7 +73,8 @@ async fn members(node: &Program, user: &User, id: &str) -> Vec<String> {
     members.as_object().unwrap().keys().cloned().collect()
 }
 
-/// What the nodes must agree with. Users are their numbers.
+/// A model of the membership rules, with which the nodes must agree. Users are identified by their
+/// numbers.
 #[derive(Default)]
 struct Model {
     blocks: BTreeSet<(usize, usize)>,
@@ -81,7 +82,7 @@ struct Model {
     group: String,
     owner: usize,
     members: BTreeSet<usize>,
-    /// Those who have left, and have not allowed their return.
+    /// The users who have left the group, and have not allowed the owner to add them again.
     departed: BTreeSet<usize>,
     last_offset: u64,
     /// How far each present or former member has read.
@@ -132,7 +133,8 @@ impl Model {
     }
 }
 
-/// Each step goes to any node, so no node may cache a permission.
+/// Each step goes to a random node, so the test can catch a node that relies on a cached
+/// permission.
 #[tokio::test]
 async fn any_sequence_of_blocks_and_invitations_follows_the_rules() {
     let mut random = random();

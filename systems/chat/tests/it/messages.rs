@@ -1,4 +1,4 @@
-//! Conversations while everything works.
+//! Conversations and messages in normal operation, without faults.
 
 use serde_json::json;
 use testing::{Data, ok, status, until};
@@ -7,7 +7,7 @@ use crate::socket::Socket;
 use crate::support::{group_of, new_group, offline_users, start, users};
 
 #[tokio::test]
-async fn two_users_have_one_conversation() {
+async fn two_users_share_a_single_direct_conversation() {
     let node = start(&Data::new(), &[]);
     let [ada, bob] = users(&node, 0..2).await.try_into().unwrap();
     let mut reader = Socket::subscribed(&node, &bob, "@p1").await;
@@ -54,7 +54,7 @@ async fn a_group_has_at_most_500_members() {
 }
 
 #[tokio::test]
-async fn a_repeat_gets_the_number_of_the_original() {
+async fn a_retried_message_gets_the_offset_of_the_original() {
     let node = start(&Data::new(), &[]);
     let (id, [ada, bob]) = new_group(&node).await;
     let mut ada = Socket::of(&node, &ada).await;
@@ -81,7 +81,8 @@ async fn a_message_is_sent_then_delivered_then_read() {
     assert_eq!(ping(&mut reader).await, "{}");
     sender.say(&id, "two").await;
     assert_eq!(reader.text().await, "two");
-    // The slowest member decides, and a pong only confirms the messages before its ping.
+    // Eve reads both messages, but the sender sees the receipt of the slowest member, Bob. His pong
+    // confirms only message 1, because message 2 was sent after the ping.
     Socket::of(&node, &eve).await.mark_read(&id, 2).await;
     reader.send("{}").await;
     assert_eq!(sender.push().await["pub"]["data"], json!({ "delivered": 1, "read": 0 }));
@@ -128,7 +129,7 @@ async fn an_app_that_opens_gets_everything_undelivered() {
 }
 
 #[tokio::test]
-async fn history_has_pages_in_both_directions() {
+async fn history_can_be_paged_in_both_directions() {
     let node = start(&Data::new(), &[]);
     let (id, [ada]) = new_group(&node).await;
     let mut socket = Socket::of(&node, &ada).await;

@@ -9,7 +9,7 @@ use tokio::time::{sleep, timeout};
 use crate::socket::Socket;
 use crate::support::{User, new_group, random, start, start_cluster};
 
-/// Waits until a node shows exactly these users as online, next to the observer.
+/// Waits until a node shows exactly these users as online, not counting the observer.
 async fn expect_online(node: &Program, observer: &User, id: &str, names: &[&str]) {
     let socket = tokio::sync::Mutex::new(Socket::of(node, observer).await);
     let is_right = async || {
@@ -17,7 +17,8 @@ async fn expect_online(node: &Program, observer: &User, id: &str, names: &[&str]
         let online = reply["presence"].as_object().unwrap().keys();
         online.filter(|name| **name != observer.name).eq(names)
     };
-    // The regular list of all users comes only after 20 s, so it cannot hide a change that was not sent.
+    // Wait less than the 20 s between complete lists of users, or the periodic list would always
+    // cover up a change that was never sent.
     let waited = timeout(Duration::from_secs(15), async {
         while !is_right().await {
             sleep(Duration::from_millis(250)).await;
@@ -35,7 +36,8 @@ async fn a_user_is_online_until_the_last_socket_ends() {
     let tablet = Socket::of(&node, &bob).await;
     phone.say(&id, "hello").await;
 
-    // A node that starts later must ask for the users of the others.
+    // If Redis is available, observe from a second node. It starts after Bob has connected, so it
+    // has to ask the first node for its users.
     let has_redis = data.options().iter().any(|option| option == "--redis");
     let second = has_redis.then(|| start(&data, &[]));
     let observed = second.as_ref().unwrap_or(&node);
@@ -77,7 +79,8 @@ async fn all_nodes_agree_on_presence_after_any_changes() {
             nodes.insert(restarted, start(&data, &[]));
             sockets.retain(|(node, ..)| *node != restarted);
         }
-        // Reading the reply also answers the pings.
+        // Make a call on each socket to keep it alive, because our client only answers pings while
+        // it reads.
         for (.., socket) in &mut sockets {
             socket.call("history", &id, json!({})).await;
         }
@@ -92,7 +95,7 @@ async fn all_nodes_agree_on_presence_after_any_changes() {
 }
 
 #[tokio::test]
-async fn a_stranger_sees_no_presence_before_an_answer() {
+async fn a_member_is_hidden_from_presence_until_they_write() {
     let node = start(&Data::new(), &[]);
     let (group, [eve, bob]) = new_group(&node).await;
     ok(eve.request(&node, "POST /conversations").json(&json!({ "members": ["p1"] }))).await;
@@ -110,7 +113,7 @@ async fn a_stranger_sees_no_presence_before_an_answer() {
 }
 
 #[tokio::test]
-async fn a_blocked_user_sees_no_presence() {
+async fn a_blocked_user_does_not_see_the_blocker_online() {
     let node = start(&Data::new(), &[]);
     let (id, [eve, bob]) = new_group(&node).await;
     let mut socket = Socket::of(&node, &bob).await;

@@ -28,7 +28,8 @@ struct Request {
 
 type Requests = Arc<Mutex<Vec<Request>>>;
 
-/// Starts a server that records events, and responds according to their recipient. Returns its URL and the requests.
+/// Starts a fake `notify` service that records each event, and responds with `answer(recipient)`.
+/// Returns its URL and the recorded requests.
 async fn notify<F: Future<Output: IntoResponse> + Send + 'static>(
     answer: impl Fn(String) -> F + Clone + Send + Sync + 'static,
 ) -> (String, Requests) {
@@ -58,7 +59,8 @@ async fn until_no_job_is_left(data: &Data) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_lively_group_of_500_does_not_delay_the_push_message_of_another_user() {
-    // With these pauses, the workers need more than 12 s for the group.
+    // Each request takes 200 ms, so the eight workers need more than 12 s for the group's 499 push
+    // messages.
     let (url, requests) = notify(async |_| sleep(Duration::from_millis(200)).await).await;
     let data = Data::new();
     let node = start(&data, &["--notify", &url, "--notify-token", TOKEN]);
@@ -82,9 +84,11 @@ async fn a_lively_group_of_500_does_not_delay_the_push_message_of_another_user()
     let position = requests.lock().iter().position(|request| request.event["person"] == "p1");
     let others = position.unwrap().saturating_sub(earlier);
     println!("the push message took {latency:.1?}, after {others} others");
-    // Eight workers send at most 40 per second, so this many take at least 5 s.
+    // Eight workers send at most 40 push messages per second, so waiting behind 200 others would
+    // take at least 5 s.
     assert!(others < 200, "it has waited for the group");
-    // On a busy machine, a build without optimization has no reliable timing.
+    // Check the latency only in optimized builds, because a debug build's timing is unreliable on a
+    // busy machine.
     if testing::is_optimized() {
         assert!(latency < Duration::from_secs(5));
     } else {
@@ -93,7 +97,7 @@ async fn a_lively_group_of_500_does_not_delay_the_push_message_of_another_user()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_large_group_pauses_between_its_rounds() {
+async fn a_large_group_pauses_between_rounds_of_push_messages() {
     let data = Data::new();
     let node = start(
         &data,
@@ -116,7 +120,7 @@ async fn a_large_group_pauses_between_its_rounds() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn one_push_message_covers_all_that_a_member_lacks() {
+async fn one_push_message_covers_all_undelivered_messages_of_a_member() {
     let (url, requests) = notify(async |_| StatusCode::ACCEPTED).await;
     let data = Data::new();
     let options = ["--notify", &url, "--notify-token", TOKEN, "--notify-after", "1h"];
@@ -133,7 +137,7 @@ async fn one_push_message_covers_all_that_a_member_lacks() {
     let leave = format!("DELETE /conversations/{id}/members/p4");
     assert_eq!(status(leaver.request(&node, &leave)).await, 204);
 
-    // An hour passes.
+    // Simulate an hour passing by moving the messages and the job into the past.
     let db = database(&data).await;
     db.execute(sql!("update messages set at = at - 3600000 where client_id is not null"))
         .await
@@ -149,7 +153,7 @@ async fn one_push_message_covers_all_that_a_member_lacks() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_message_that_is_too_young_for_a_round_gets_the_next_one() {
+async fn a_message_too_recent_for_one_round_is_pushed_in_the_next() {
     let (url, requests) = notify(async |_| StatusCode::ACCEPTED).await;
     let data = Data::new();
     let node = start(&data, &["--notify", &url, "--notify-token", TOKEN, "--notify-after", "1h"]);
@@ -158,7 +162,8 @@ async fn a_message_that_is_too_young_for_a_round_gets_the_next_one() {
     socket.say(&id, "first").await;
     socket.say(&id, "second").await;
 
-    // Only the jobs get older, as if the clock had jumped back since the messages.
+    // Make the jobs due without aging the messages, as if the clock had jumped back since they were
+    // written. Each round then covers only the message that it was scheduled for.
     let db = database(&data).await;
     for (count, text) in [(1, "first"), (2, "second")] {
         db.execute(sql!("update conversations set push_paused_until = 0")).await.unwrap();
@@ -169,14 +174,14 @@ async fn a_message_that_is_too_young_for_a_round_gets_the_next_one() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn each_answer_of_notify_concerns_only_its_recipient() {
+async fn an_error_from_notify_affects_only_that_recipient() {
     let answer = async |name: String| match name.as_str() {
         "p1" => StatusCode::INTERNAL_SERVER_ERROR.into_response(),
         "p2" => (StatusCode::TOO_MANY_REQUESTS, [("retry-after", "300")]).into_response(),
         "p3" => StatusCode::UNPROCESSABLE_ENTITY.into_response(),
         "p4" => Problem::new(StatusCode::NOT_FOUND, "notify:unknown-person", "").into_response(),
         "p6" => Problem::new(StatusCode::NOT_FOUND, "notify:unknown-type", "").into_response(),
-        // A proxy that has no route.
+        // A 404 without a problem type, as from a misconfigured proxy.
         "p7" => StatusCode::NOT_FOUND.into_response(),
         _ => StatusCode::ACCEPTED.into_response(),
     };

@@ -41,8 +41,8 @@ async fn latency_in_large_groups() {
     for (index, (mut socket, id)) in (0..).zip(writers) {
         tokio::spawn(async move {
             for second in 0..seconds {
-                // The text is the planned time, so a writer that has to wait does not hide the delay (coordinated
-                // omission).
+                // Send the planned time as the text, and measure latency from there. Otherwise, a
+                // writer that falls behind would hide the delay (coordinated omission).
                 let planned = start + Duration::from_millis(1000 * second + 50 * index);
                 sleep_until(planned.into()).await;
                 socket.say(&id, &format!("{:<100}", (planned - zero).as_micros())).await;
@@ -139,10 +139,11 @@ async fn throughput_between_pairs() {
     );
 }
 
-/// Each node reads the hints of all others, even if it has no socket.
+/// Measures how many hints a node reads per CPU second. Each node has to read the hints of all
+/// other nodes, even if it has no sockets.
 #[cfg(feature = "redis")]
 #[tokio::test]
-async fn hints_of_other_nodes() {
+async fn throughput_of_hints_from_other_nodes() {
     use futures_util::{StreamExt, stream};
     use serde_json::json;
 
@@ -155,7 +156,8 @@ async fn hints_of_other_nodes() {
     let hints = size(100_000, 100);
     let (id, [ada, bob]) = crate::support::new_group(&node).await;
 
-    // Bob's presence marks the end of the hints. It is only visible after he has written.
+    // We will send a hint that Bob is online last, to see when the node has read all hints. Bob has
+    // to write first, or his presence would be hidden.
     let mut writer = Socket::of(&node, &bob).await;
     writer.say(&id, "hello").await;
     writer.send("leave").await;
@@ -163,7 +165,7 @@ async fn hints_of_other_nodes() {
     let mut socket = Socket::of(&node, &ada).await;
 
     let epoch = crate::support::database(&data).await.identity().epoch;
-    // A `Broadcast` would merge the equal hints.
+    // Publish directly to Redis, because a `Broadcast` would merge the identical hints.
     let redis =
         common::limits::connect(&redis).await.unwrap().with_timeout(Duration::from_secs(20));
     let channel = format!("broadcast:chat:{epoch}");

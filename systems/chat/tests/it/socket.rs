@@ -1,4 +1,5 @@
-//! A client that hides nothing: it neither sorts messages nor drops duplicates. It only reads when a test asks.
+//! A minimal WebSocket client for tests. It neither sorts messages nor drops duplicates, so it
+//! cannot hide a server bug, and it only reads when a test asks it to.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -16,7 +17,7 @@ use crate::support::User;
 /// The code of a close frame, or the status of a rejected upgrade.
 pub(crate) type Closed = u16;
 const LOST: Closed = 1006;
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(crate) struct Socket {
     pub(crate) stream: WebSocketStream<MaybeTlsStream<TcpStream>>,
@@ -104,7 +105,7 @@ impl Socket {
                 self.read().await.unwrap();
             }
         };
-        tokio::time::timeout(PATIENCE, wait).await.expect("the server pushes something");
+        tokio::time::timeout(TIMEOUT, wait).await.expect("the server pushes something");
         self.pushes.pop_front().unwrap()
     }
 
@@ -122,10 +123,10 @@ impl Socket {
     }
 
     pub(crate) async fn closed(&mut self) -> Closed {
-        tokio::time::timeout(PATIENCE, self.run()).await.expect("the server closes the socket")
+        tokio::time::timeout(TIMEOUT, self.run()).await.expect("the server closes the socket")
     }
 
-    /// The next read reports a failure.
+    /// Sends a frame. A failure is ignored here, because the next read reports it.
     pub(crate) async fn send(&mut self, frame: impl Into<Message>) {
         let _ = self.stream.send(frame.into()).await;
     }

@@ -25,7 +25,7 @@ pub(crate) async fn database(data: &Data) -> Db {
     Db::open(&data.store("chat"), &[]).await.unwrap()
 }
 
-/// Returns the random number generator of a test. `VOUSSOIR_SEED` chooses other cases.
+/// Returns a seeded random number generator. Set `VOUSSOIR_SEED` to run other cases.
 pub(crate) fn random() -> fastrand::Rng {
     let seed = testing::seed();
     println!("seed {seed}");
@@ -36,7 +36,7 @@ pub(crate) async fn metrics(node: &Program) -> String {
     http().get(node.url("/metrics")).send().await.unwrap().text().await.unwrap()
 }
 
-/// Keeps no connection, because nodes restart.
+/// Returns an HTTP client that does not reuse connections, because tests restart nodes.
 pub(crate) fn http() -> Client {
     Client::builder().tls_certs_only([]).pool_max_idle_per_host(0).build().unwrap()
 }

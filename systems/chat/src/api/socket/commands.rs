@@ -62,7 +62,8 @@ pub(super) async fn run(app: &App, user: &UserName, epoch: &str, command: &Comma
             Ok(json!({ "num_clients": users, "num_users": users }))
         }
         "rpc" => mark_read(app, user, command.parameters()?).await,
-        // The session has no such subscription, so there is nothing to do.
+        // The session handles `unsubscribe` itself if the subscription exists. Here it does not
+        // exist, so just validate the parameters and report success.
         "unsubscribe" => command.parameters::<Target>().map(|_| json!({})),
         method => {
             let detail = format!("The command `{method:.40}` is not supported.");
@@ -83,7 +84,8 @@ async fn history(app: &App, user: &UserName, epoch: &str, request: History) -> A
 }
 
 impl History {
-    /// Sequence numbers have no gaps, so a page is a range of them.
+    /// Returns the sequence numbers of the requested page. They form a range, because sequence
+    /// numbers have no gaps.
     fn range(&self, epoch: &str, last: Seq) -> Result<RangeInclusive<Seq>> {
         let limit = match self.limit {
             -1 => MAX_HISTORY,
@@ -91,7 +93,7 @@ impl History {
             _ => return Err(invalid("limit", format!("at most {MAX_HISTORY}"))),
         };
 
-        // The page begins next to this position.
+        // `since` is exclusive, so paging backward has to start one past the last message.
         let end = if self.reverse { last.plus(1) } else { last };
         let since = match &self.since {
             None if self.reverse => end,
@@ -105,13 +107,17 @@ impl History {
         if self.reverse {
             Ok(since.plus(-limit)..=since.plus(-1))
         } else {
-            // Later messages may have been written after the user's removal.
+            // Stop at `last`, which was read together with the membership. The user may have been
+            // removed since then, and must not see later messages.
             Ok(since.plus(1)..=last.min(since.plus(limit)))
         }
     }
 }
 
-/// Anybody can add others to a conversation, so they stay hidden until they write in it.
+/// Returns the online members of a conversation that `user` is allowed to see.
+///
+/// Anybody can add a user to a conversation, so other members stay hidden until they have written
+/// in it. Otherwise, any stranger could watch their presence.
 async fn online(app: &App, user: &UserName, Target { channel }: Target) -> Result<Vec<UserName>> {
     app.memberships.check(&channel.conversation, user).await?;
 

@@ -1,8 +1,9 @@
-//! Messages as the frames that sockets send.
+//! Loads messages, and encodes them as the frames that sockets send.
 //!
-//! The sockets of a group wake together and ask for the same messages. A cache with stampede protection (single flight)
-//! gives them one query and one frame. That query uses the conversation's share of the database. In the share of the user
-//! who happens to be first, it would wait behind that user's other queries, and the whole group with it.
+//! The sockets of a group wake up together and ask for the same messages. A cache with stampede
+//! protection (single flight) lets them share one query and one frame. That query counts against
+//! the conversation's own share of the database. If it counted against the user who happens to ask
+//! first, the whole group could have to wait behind that user's other queries.
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -21,7 +22,8 @@ use crate::failover::Failover;
 use crate::ids::{ConversationId, Seq};
 use crate::subscription::Channel;
 
-/// Small, because only the messages of the last seconds are worth keeping.
+/// The size of the cache, which is small because only the last few seconds' messages are worth
+/// keeping.
 const CACHE_BYTES: u64 = 32 << 20;
 
 /// An estimate of the memory for a key and its entry.
@@ -38,7 +40,8 @@ impl Frames {
     pub(crate) fn new(db: &Db, failover: &Arc<Failover>) -> Result<Self, Error> {
         let cache = Cache::builder(CACHE_BYTES)
             .weigher(|_, frame: &Utf8Bytes| ENTRY_BYTES + frame.len() as u64)
-            // The members who are online get a message within moments, and few ask for it later.
+            // Members who are online get a message right away, and few ask for it later, so a short
+            // TTL is enough.
             .ttl(Duration::from_secs(10))
             .build()?;
 
@@ -49,7 +52,7 @@ impl Frames {
         self.cache.clear();
     }
 
-    /// Returns a frame that many sockets need.
+    /// Returns a frame that many sockets need, and caches it so that they share one query.
     pub(super) async fn shared(
         &self,
         channel: &Channel,
@@ -64,7 +67,9 @@ impl Frames {
             .await?)
     }
 
-    /// Returns a frame for one socket. It uses the share of its user, and evicts no frames of others.
+    /// Returns a frame that only one socket needs, such as a part of its backlog. The query uses
+    /// that user's share of the database, and bypasses the cache so that no shared frames are
+    /// evicted.
     pub(super) async fn own(
         &self,
         channel: &Channel,
@@ -79,7 +84,8 @@ impl Frames {
         range: RangeInclusive<Seq>,
     ) -> Result<Utf8Bytes, DbError> {
         let publications = self.publications(&channel.conversation, range.clone()).await?;
-        // Only a failover leaves a gap. The client must not get the rest as if nothing were missing.
+        // If messages are missing from the range, the database has lost commits in a failover.
+        // Report the loss and fail, instead of sending the client a history with a silent gap.
         if publications.len() != (range.start().0..=range.end().0).count() {
             self.failover.report_loss();
             return Err(DbError::NoRow);

@@ -25,7 +25,7 @@ pub(super) type Answer = Result<Value, Problem>;
 pub(super) enum Input {
     Pong,
     Command(Command),
-    /// The command `send`, which has no id and gets no reply. It has no meaning in this system.
+    /// The `send` command, which has no id and gets no reply. This server ignores it.
     Send,
 }
 
@@ -72,7 +72,8 @@ impl Command {
     }
 }
 
-/// Uses the [error codes of Centrifugo](https://centrifugal.dev/docs/server/codes).
+/// Converts a problem into an error reply with one of [Centrifugo's error
+/// codes](https://centrifugal.dev/docs/server/codes).
 fn error(problem: &Problem) -> Value {
     let (code, is_temporary) = match problem.status {
         StatusCode::FORBIDDEN => (103, false),
@@ -115,7 +116,8 @@ pub(super) struct Position {
 }
 
 impl Position {
-    /// Returns the sequence number, unless it comes from another history of the database.
+    /// Returns the position's sequence number, or `None` if the position belongs to another epoch
+    /// or lies outside `0..=last`.
     pub(super) fn seq_in(&self, epoch: &str, last: Seq) -> Option<Seq> {
         let seq = Seq(self.offset);
         let has_epoch = self.epoch.is_empty() || self.epoch == epoch;
@@ -165,7 +167,8 @@ impl Close {
     pub(super) const NEW_EPOCH: Self =
         Self::new(3010, "the database may have lost messages: reload the history");
     pub(super) const FLOOD: Self = Self::new(3013, "too many commands");
-    /// Clients may try again, because some of the user's sockets may be dead.
+    /// This code lets the client reconnect, because some of the user's other sockets may be dead
+    /// and about to time out.
     pub(super) const TOO_MANY_SOCKETS: Self = Self::new(3013, "too many sockets of this user");
     pub(super) const UNAUTHORIZED: Self =
         Self::new(3500, "the token is missing, wrong, or revoked");

@@ -1,4 +1,5 @@
-//! The event loop of a connected socket: it sends what the client lacks, and runs its commands in their order.
+//! The event loop of a connected socket, which sends the client new messages and receipts, and runs
+//! the client's commands in order.
 
 use std::convert::Infallible;
 
@@ -58,13 +59,15 @@ pub(super) async fn run(
         throttle: Throttle::new(&app.limits, user),
     };
 
-    // The futures are boxed, so that an idle socket does not reserve its memory.
+    // Box the large futures, so that a socket needs their memory only while they run, and not while
+    // it is idle.
     loop {
         Box::pin(session.send_updates()).await?;
         session.ping_if_due().await?;
 
         tokio::select! {
-            // A pong that waits behind commands is not late.
+            // Read pending input before checking the pong deadline. Otherwise, a client whose pong
+            // is queued behind its own commands would be disconnected as too slow.
             biased;
             line = session.wire.next_line() => Box::pin(session.receive(line?)).await?,
             () = sleep_until(session.window.deadline()) => if session.window.expects_pong() {
@@ -89,7 +92,7 @@ impl Session<'_> {
                 }
                 Update::Removed => {
                     self.subscriptions.remove(&channel);
-                    // After a code below 2500, clients do not subscribe again.
+                    // Use a code below 2500, which tells clients not to resubscribe.
                     let reason = json!({ "code": 2000, "reason": "removed" });
                     protocol::push(&channel, "unsubscribe", &reason).into()
                 }
@@ -134,14 +137,16 @@ impl Session<'_> {
                 self.subscribe(command).await
             }
             Some(Input::Command(command)) => self.answer(&command).await,
-            // These get no reply, but they can also flood.
+            // These inputs get no reply, but count them against the rate limit, because a client
+            // could flood the server with them, too.
             Some(Input::Pong | Input::Send) | None => {
                 self.rejection(Cost::Command(1)).await.map(drop)
             }
         }
     }
 
-    /// Runs `first` and the subscriptions that follow it in the frame together, and answers them in one frame.
+    /// Runs `first` in one batch with the `subscribe` commands that directly follow it in the same
+    /// frame, and sends all replies in one frame.
     async fn subscribe(&mut self, first: Command) -> Result<(), Close> {
         let parse_subscribe = |line: &str| match Input::parse(line) {
             Ok(Input::Command(command)) if command.method == "subscribe" => Some(command),
@@ -170,7 +175,8 @@ impl Session<'_> {
     }
 
     async fn answer(&mut self, command: &Command) -> Result<(), Close> {
-        // The subscription has paid for this. An error would also make clients reconnect.
+        // Removing an existing subscription is exempt from the rate limit, because subscribing was
+        // already charged. Besides, an error reply would make the client reconnect.
         if command.method == "unsubscribe"
             && let Ok(Target { channel }) = command.parameters()
             && self.subscriptions.remove(&channel)
@@ -179,7 +185,7 @@ impl Session<'_> {
         }
 
         let (route, cost) = match command.method.as_str() {
-            // These commands read many rows.
+            // These commands read many rows, so they count five times against the rate limit.
             method @ ("history" | "presence" | "presence_stats") => (method, 5),
             method @ ("unsubscribe" | "publish" | "rpc") => (method, 1),
             _ => ("unknown", 1),
@@ -194,7 +200,9 @@ impl Session<'_> {
         };
         let answer = self.app.metrics.measure(route, work, status).await;
 
-        // Messages have their own limit, which the operator may set higher.
+        // Messages have their own rate limit (`--limit`), which the operator may set higher than
+        // the limit for commands. Refund the command, so that the lower limit does not get in the
+        // way.
         if route == "publish" && answer.is_ok() {
             self.throttle.refund();
         }
@@ -202,7 +210,8 @@ impl Session<'_> {
         self.wire.send(command.reply(answer)).await
     }
 
-    /// Returns the problem with which a command is rejected, if it exceeds a rate limit.
+    /// Charges `cost` to the user's rate limits, and returns the error to reply with if a limit is
+    /// exceeded.
     async fn rejection(&mut self, cost: Cost) -> Result<Option<Problem>, Close> {
         match self.throttle.admit(cost).await {
             Admission::Run => Ok(None),

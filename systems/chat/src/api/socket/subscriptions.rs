@@ -1,4 +1,4 @@
-//! The subscriptions of one socket, and the command `subscribe`.
+//! The subscriptions of one socket, and the `subscribe` command.
 
 use std::collections::{HashMap, VecDeque};
 
@@ -31,7 +31,7 @@ pub(super) struct Subscriptions<'a> {
     app: &'a App,
     user: &'a UserName,
     epoch: &'a Epoch,
-    /// In round-robin order.
+    /// The subscriptions, in round-robin order.
     all: VecDeque<Subscription>,
 }
 
@@ -40,8 +40,9 @@ impl<'a> Subscriptions<'a> {
         Self { app, user, epoch, all: VecDeque::new() }
     }
 
-    /// Returns an answer for each command. One query checks all memberships, so a client that reconnects costs little
-    /// more with 200 conversations than with one.
+    /// Runs a batch of `subscribe` commands, and returns an answer for each. One query checks all
+    /// memberships, so a reconnecting client with 200 conversations costs little more than a client
+    /// with one.
     pub(super) async fn add(&mut self, commands: &[Command]) -> Result<Vec<Answer>> {
         let requests: Vec<Result<Subscribe>> = commands.iter().map(Command::parameters).collect();
         let ids: Vec<_> = requests.iter().flatten().map(|it| &it.channel.conversation).collect();
@@ -62,14 +63,14 @@ impl<'a> Subscriptions<'a> {
         Ok(answers.collect())
     }
 
-    /// Returns whether the socket had this subscription.
+    /// Removes a subscription, and returns whether it existed.
     pub(super) fn remove(&mut self, channel: &Channel) -> bool {
         let index = self.all.iter().position(|subscription| subscription.channel == *channel);
         index.and_then(|index| self.all.remove(index)).is_some()
     }
 
-    /// Returns the next thing that the client lacks. The subscriptions take turns (round robin), so that one long
-    /// backlog does not hold up the other conversations.
+    /// Returns the next update to send to the client. The subscriptions take turns (round robin),
+    /// so that one long backlog does not hold up the other conversations.
     pub(super) fn next_update(&mut self) -> Option<(Channel, Update)> {
         for _ in 0..self.all.len() {
             self.all.rotate_left(1);
@@ -92,8 +93,9 @@ impl<'a> Subscriptions<'a> {
         }
     }
 
-    /// Starts after the client's position, or else after the last delivered message. The missed messages follow the
-    /// reply like new ones, so their number has no limit.
+    /// Starts a subscription after the position that the client wants to recover from, or else
+    /// after the last delivered message. Missed messages are not part of the reply, but follow it
+    /// like new messages, so there can be any number of them.
     fn start(
         &mut self,
         request: &Subscribe,
@@ -113,7 +115,8 @@ impl<'a> Subscriptions<'a> {
         let start = recovered.unwrap_or(membership.receipt.delivered.min(last));
 
         let mut subscription = Subscription::new(topic, membership, snapshot.clone(), start);
-        // The position replaces a pong that was lost with the last connection.
+        // The client's position proves that it has the messages up to there. Store that as a
+        // receipt, in case the pong that confirmed them was lost with the previous connection.
         store_receipt(self.app, self.user, self.epoch, &mut subscription);
         self.all.push_back(subscription);
 

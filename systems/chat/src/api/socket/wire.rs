@@ -1,4 +1,5 @@
-//! Lines over a WebSocket. Each failure is a reason to close it.
+//! Reads and writes lines of text over a WebSocket. Every error is returned as the [`Close`] with
+//! which the socket should end.
 
 use std::time::Duration;
 
@@ -15,7 +16,7 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(3);
 
 pub(super) struct Wire {
     socket: WebSocket,
-    /// The last frame of the client, and the start of its next line.
+    /// The last frame received from the client. Its next unread line starts at `position`.
     frame: Utf8Bytes,
     position: usize,
 }
@@ -25,17 +26,17 @@ impl Wire {
         Self { socket, frame: Utf8Bytes::default(), position: 0 }
     }
 
-    /// Returns the next line, or `None` for a control frame. Dropping the future loses nothing.
+    /// Returns the next line, or `None` for a control frame. This method is cancel safe.
     pub(super) async fn next_line(&mut self) -> Result<Option<String>, Close> {
         if self.position >= self.frame.len() {
-            // Lets the socket use its buffer again.
+            // Drop the finished frame first, so that the WebSocket can reuse its read buffer.
             self.frame = Utf8Bytes::default();
             self.position = 0;
 
             match self.socket.recv().await.ok_or(Close::GONE)?.map_err(reason)? {
                 Message::Text(frame) => self.frame = frame,
                 Message::Binary(_) => return Err(Close::BINARY),
-                // The next read sends the answer.
+                // The WebSocket library answers pings and close frames itself, on the next read.
                 Message::Ping(_) | Message::Pong(_) | Message::Close(_) => return Ok(None),
             }
         }
@@ -67,7 +68,9 @@ impl Wire {
         let handshake = async {
             self.socket.send(Message::Close(Some(frame))).await.ok()?;
             if !matches!(self.socket.recv().await, Some(Ok(Message::Close(_)))) {
-                // Closing with unread input resets the connection, and the client could lose the reason.
+                // The client has not confirmed the close, so give it time to read our frame.
+                // Dropping a connection with unread input resets it, and the client could miss the
+                // reason.
                 sleep(CLOSE_TIMEOUT).await;
             }
             Some(())
