@@ -10,31 +10,33 @@ use voussoir::ratelimit::Limit;
 #[derive(Clone, Debug, clap::Parser)]
 #[command(version)]
 pub struct Options {
-    /// The options of all systems.
+    /// The options that all systems share.
     #[command(flatten)]
     pub service: common::Options,
     /// The options for accounts.
     #[command(flatten)]
     pub accounts: AccountOptions,
-    /// The place for attachments.
+    /// The options that say where attachments are stored.
     #[command(flatten)]
     pub objects: common::objects::Options,
-    /// Space for the attachments of each user
+    /// Maximum total size of each user's attachments, such as 500MB
     #[arg(long, value_name = "SIZE", default_value = "1GB", value_parser = common::options::size)]
     pub quota: u64,
-    /// Messages that a user may send to one node; repeat it for several limits
+    /// Rate limit for the messages that each user sends to one node; repeat the option to combine
+    /// several limits
     #[arg(long, value_name = "LIMIT", default_values = ["5/s burst 50", "10000/day"])]
     pub limit: Vec<Limit>,
-    /// Address of the system notify, which sends push messages [default: no push messages]
+    /// URL of the `notify` service, which sends push messages [default: no push messages]
     #[arg(long, value_name = "URL", requires = "notify_token")]
     pub notify: Option<Url>,
-    /// Token of a service account of notify
+    /// Token with which the chat authenticates as a service account of `notify`
     #[arg(long, value_name = "TOKEN", env = "NOTIFY_TOKEN", hide_env_values = true)]
     pub notify_token: Option<String>,
-    /// Time after which an undelivered message causes a push message
+    /// How long a message can stay undelivered before a push message is sent, such as 500ms or 10s
     #[arg(long, value_name = "DURATION", default_value = "2s", value_parser = voussoir::duration::parse)]
     pub notify_after: Duration,
-    /// Make apps reload their history. Use it once after you restore a copy that --backup did not write
+    /// Make apps reload their history. Use this once after restoring a copy of the database that
+    /// was not made with --backup
     #[arg(long)]
     pub new_epoch: bool,
 }
