@@ -1,8 +1,8 @@
 //! Mastodon's API, and the page. A handler validates its request, calls the domain logic or a query, and builds the
 //! response.
 //!
-//! The server gives each route a rate limit and a fair share for each client. A route declares what it costs, and which
-//! OAuth scope it needs.
+//! The shared server code applies a rate limit to each route, and gives each client a fair share.
+//! The routes here only declare their cost, and the OAuth scope that they need.
 
 // What the handlers share.
 mod access;
@@ -84,22 +84,23 @@ pub(crate) fn routes(app: &Arc<App>) -> Routes {
         .with_state(Arc::clone(app))
 }
 
-/// Lets web clients on any site call the API with their tokens.
+/// Returns the CORS layer, which lets web clients on any site call the API with their tokens.
 ///
-/// With the origin `*`, browsers do not reveal the response to a request with cookies. And [`access`] rejects a change
-/// that another site sends with our cookie.
+/// This does not let other sites use our session cookie. With the origin `*`, browsers hide the
+/// response to any request that carried cookies, and [`access`] rejects cross-site writes that rely
+/// on the cookie.
 fn cors() -> CorsLayer {
     CorsLayer::new()
         .allow_origin(Any)
         .allow_methods(AllowMethods::mirror_request())
-        // The wildcard would not cover `Authorization`.
+        // Echo the requested headers, because the `*` wildcard does not cover `Authorization`.
         .allow_headers(AllowHeaders::mirror_request())
         .expose_headers(EXPOSED.map(HeaderName::from_static))
         .max_age(Duration::from_secs(7200))
 }
 
-/// Builds the response to a request that the server rejects before it reaches a route. Without CORS headers, a web
-/// client would take a 429 for a network error.
+/// Builds the response to a request that the server rejects before it reaches a route. It needs its
+/// own CORS headers, or a web client would see a network error instead of, say, a 429.
 pub(crate) fn rejection_response(problem: Problem) -> Response {
     let problem = problem
         .with_header(ACCESS_CONTROL_ALLOW_ORIGIN, HeaderValue::from_static("*"))
@@ -107,7 +108,8 @@ pub(crate) fn rejection_response(problem: Problem) -> Response {
     FeedError::from(problem).into_response()
 }
 
-/// Mastodon has more methods than we do, such as `PUT` for editing a post. axum rejects them without a body.
+/// Adds an error body to axum's empty 405 responses. Clients get those when they use a Mastodon
+/// feature that we do not have, such as `PUT` for editing a post.
 async fn explain_wrong_method(response: Response) -> Response {
     let status = response.status();
     if status != StatusCode::METHOD_NOT_ALLOWED {

@@ -29,7 +29,8 @@ impl App {
     pub(crate) async fn open(options: &Options, registry: &mut Registry) -> Result<Self, Error> {
         let schemas = [accounts::SCHEMA, jobs::SCHEMA, quota::SCHEMA, db::SCHEMA];
         let db = options.service.open_db("feed", &schemas).await?;
-        // Without Redis, two nodes would show stale counts, and each would grant the whole rate limit.
+        // Refuse to run beside another node unless there is Redis. Without it, the nodes would show
+        // stale counts, and each would grant users the full rate limit.
         db.join_nodes(options.service.redis.is_some()).await?;
 
         let redis = OptionalRedis::connect(options.service.redis.as_deref()).await?;
@@ -48,7 +49,8 @@ impl App {
         })
     }
 
-    /// Returns the user with this name. An account gets its user when its name is first used.
+    /// Returns the user with this name. If the name belongs to an account that has no `users` row
+    /// yet, creates that row.
     pub(crate) async fn user_named(&self, name: &str) -> Result<Option<UserId>> {
         let known = self.cache.user_named(name).await?;
         if known.is_some() || self.accounts.role(name).await?.is_none() {
@@ -61,7 +63,8 @@ impl App {
         db::users::insert_unless_named(&mut tx, id, name).await?;
         tx.commit().await?;
 
-        // A concurrent request may have been first.
+        // Look the id up again instead of returning ours, because a concurrent request may have
+        // inserted the user first.
         self.cache.user_named(name).await
     }
 }

@@ -3,9 +3,10 @@
 //! Timelines hold only ids, so a like changes one row and not 20,000 copies. A page then needs about 40 rows, and each
 //! cache loads all of its misses with one query.
 //!
-//! The caches say what a post contains, but never whether it exists: each id that a response shows comes from a query
-//! of the same request. So a deleted post is gone on all nodes with the commit, whatever happens to Redis, and a lost
-//! invalidation only leaves a stale count.
+//! We trust the caches for a post's content, but never for its existence. Every id in a response
+//! comes from a database query made by the same request. A deleted post therefore disappears from
+//! all nodes as soon as the deletion commits, even if Redis is down, and a lost invalidation only
+//! causes a stale count.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -23,10 +24,12 @@ use crate::error::{FeedError, Result};
 use crate::post::{Post, PostId};
 use crate::user::{User, UserId};
 
-/// The capacity for posts. It counts bytes, because the largest posts are 50 times as large as typical ones.
+/// The capacity of the post cache. It is in bytes, because the largest posts are 50 times as large
+/// as typical ones.
 const POST_BYTES: u64 = 64 << 20;
 
-/// Users are small and of similar size, so their caches count entries. Those of the demo fit four times.
+/// The capacity of the user caches, which is four times the number of demo users. It counts
+/// entries, because users are small and similar in size.
 const USERS: u64 = 100_000;
 
 /// How long a count can be stale if the node that changed it cannot deliver its invalidation.
@@ -43,7 +46,8 @@ struct Shared {
     db: Db,
     posts: Cache<PostId, Arc<Post>>,
     users: Cache<UserId, Arc<User>>,
-    /// A name never changes its user, so it needs no invalidation.
+    /// User ids by name. A name always refers to the same user, so this cache needs no
+    /// invalidation.
     names: Cache<String, UserId>,
     totals: Cache<(), Totals>,
     post_invalidator: Invalidator<PostId, Arc<Post>>,
@@ -114,8 +118,8 @@ impl RowCache {
         Ok(id)
     }
 
-    /// Counting reads all users, so concurrent requests share one query (single flight, which prevents a cache
-    /// stampede).
+    /// Returns the numbers of users and posts. Counting scans all users, so concurrent requests
+    /// share one query (single flight, which prevents a cache stampede).
     pub(crate) async fn totals(&self) -> Result<Totals> {
         let load = |()| async { Ok(db::users::totals(&self.0.db).await?) };
         self.0.totals.get_or_load_scoped_async(&(), load).await.map_err(loader_error)
@@ -146,7 +150,8 @@ fn loader_error(error: LoadError<FeedError>) -> FeedError {
     error.into_loader_error(FeedError::unavailable)
 }
 
-/// A transaction that invalidates the rows that it has locked in the caches of all nodes, so no caller can forget to.
+/// A transaction that, when it commits, invalidates every row that it has locked in the caches of
+/// all nodes. Callers therefore cannot forget an invalidation.
 ///
 /// To avoid deadlocks, lock users first, then posts from the newest to the oldest, and then [take an id](crate::ids).
 pub(crate) struct Change {
@@ -162,13 +167,14 @@ struct Locked {
 }
 
 impl Change {
-    /// Locks a user, the user's followers, and the user's posts in their timelines.
+    /// Locks a user's row. By convention, this lock also protects the user's list of followers, and
+    /// the user's posts in those followers' timelines.
     pub(crate) async fn lock_user(&mut self, id: UserId) -> Result<User> {
         self.locked.users.push(id);
         db::users::lock(&mut self.tx, id).await?.ok_or(FeedError::NotFound("user"))
     }
 
-    /// Locks a post and its reactions.
+    /// Locks a post's row. By convention, this lock also protects the post's reactions.
     pub(crate) async fn lock_post(&mut self, id: PostId) -> Result<Option<Post>> {
         self.locked.posts.push(id);
         Ok(db::posts::lock(&mut self.tx, id).await?)
@@ -177,14 +183,15 @@ impl Change {
     pub(crate) async fn commit(self) -> Result<()> {
         let Self { mut tx, cache, locked } = self;
 
-        // The hook also runs if the request is canceled during the commit.
+        // Invalidate in a commit hook, because the hook runs even if the request is canceled during
+        // the commit.
         tx.after_commit({
             let cache = cache.clone();
             let locked = locked.clone();
             move || cache.invalidate(&locked)
         });
 
-        // After a timeout, the commit may have happened.
+        // Invalidate after an error, too, because a commit that timed out may still have succeeded.
         Ok(tx.commit().await.inspect_err(|_| cache.invalidate(&locked))?)
     }
 }

@@ -1,6 +1,7 @@
 //! All SQL of the system, for SQLite and PostgreSQL alike. The tables are in the directory `migrations`.
 //!
-//! A function that takes a `Db` is complete by itself. One that takes a `Tx` is a step of its caller's transaction.
+//! A function that takes a `Db` runs on its own, while one that takes a `Tx` is a step in its
+//! caller's transaction.
 
 pub(crate) mod demo;
 pub(crate) mod follows;
@@ -20,7 +21,7 @@ pub(crate) const SCHEMA: Schema = Schema::new("feed", &[include_str!("../migrati
 
 type Result<T> = std::result::Result<T, DbError>;
 
-/// Limits a list with the column `id` to one page.
+/// Wraps a query that has an `id` column, so that it returns only the page that `window` selects.
 fn page(list: Sql, window: Window) -> Sql {
     let Window { after, before, limit, is_forward } = window;
 

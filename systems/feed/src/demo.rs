@@ -1,5 +1,5 @@
-//! Generates users, follows, and posts. Nobody can sign in as such a user, until an operator adds an account with its
-//! name.
+//! Generates the demo's users, follows, and posts. Nobody can sign in as a generated user until an
+//! operator adds an account with that user's name.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -28,7 +28,8 @@ const BATCH: usize = 500;
 /// The age of the oldest post, in milliseconds.
 const HISTORY: i64 = 48 * 3600 * 1000;
 
-/// The timeout for one statement. Another node that starts meanwhile waits for all of them.
+/// The timeout for one statement. It is long because a second node that starts meanwhile waits in
+/// one statement until the whole demo has been generated.
 const TIMEOUT: Duration = Duration::from_secs(600);
 
 const NAMES: [&str; 12] = [
@@ -108,7 +109,8 @@ impl Crowd {
         let mut authors: BTreeSet<_> = (0..count).map(|_| self.popular_user()).collect();
 
         for (author, followers) in [(ADA, 120), (BOB, 40), (STELLA, 20_000)] {
-            // One of the first ids is that of the author.
+            // Add one because the author is among these first users, and does not follow
+            // themselves.
             if follower.0 <= followers + 1 {
                 authors.insert(author);
             }
@@ -136,7 +138,8 @@ impl Crowd {
         }
     }
 
-    /// Prefers small ids, so that a few users have thousands of followers.
+    /// Picks a random user, with a bias toward small ids so that a few users get thousands of
+    /// followers.
     fn popular_user(&mut self) -> UserId {
         let others = (self.users - STELLA.0) as f64;
         UserId(STELLA.0 + 1 + (self.random.f64().powi(2) * others) as i64)

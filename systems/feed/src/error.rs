@@ -1,7 +1,7 @@
 //! Errors, and their responses.
 //!
-//! A response has the problem details (RFC 9457) of all systems, and also the field `error`, which Mastodon's clients
-//! show.
+//! An error response has problem details (RFC 9457), as in all our systems, plus the `error` field
+//! that Mastodon's clients show.
 
 use std::fmt::Display;
 
@@ -25,7 +25,7 @@ pub(crate) enum FeedError {
     NotFound(&'static str),
     #[error("{0}")]
     Forbidden(String),
-    /// `code` is one of RFC 6749.
+    /// An OAuth error, with one of the error codes from RFC 6749.
     #[error("{description}")]
     OAuth { code: &'static str, description: &'static str },
     #[error(transparent)]

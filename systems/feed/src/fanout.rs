@@ -8,9 +8,10 @@
 //! Feeds are read far more often than posts are written, so most posts are pushed. But a celebrity's post would take
 //! millions of rows, so readers pull it.
 //!
-//! The choice is stored with each post, and not with its author. So nothing has to move when an author crosses the
-//! threshold, and pulling can serve as a safety valve under overload. Readers also pull a post until its last row is
-//! written, so all followers see it from its commit on, even after a crash.
+//! The choice is stored with each post, not with its author. Nothing has to be moved when an author
+//! crosses the threshold, and pulling can serve as a safety valve under overload. Readers also pull
+//! a post while it is still being pushed, so all followers see it as soon as it is committed, even
+//! after a crash.
 
 use std::sync::Arc;
 
@@ -26,22 +27,24 @@ use crate::post::{Delivery, Post, PostId};
 use crate::user::{User, UserId};
 use crate::{db, publish};
 
-/// With more waiting jobs, new posts are pulled, which needs no job.
+/// The maximum backlog of fan-out jobs. Beyond it, new posts are pulled, which needs no job.
 const MAX_JOBS: i64 = 10_000;
 
-/// The most posts of one author in timelines. It bounds the rows that a new follower gets.
+/// The maximum number of posts that one author can have in timelines. Further posts are pulled,
+/// which bounds the rows that we copy for a new follower.
 const MAX_PUSHED: i64 = 1000;
 
-/// The followers that one job serves. Other writes get their turn between two jobs.
+/// The number of followers that one job handles. Other writes get their turn between jobs.
 const FOLLOWERS_PER_JOB: i64 = 1000;
 
-/// The whole timelines that one transaction changes.
+/// The number of timelines that one transaction trims or rebuilds.
 const TIMELINES_PER_BATCH: i64 = 200;
 
-/// Smaller than every user id.
+/// The cursor for the first batch, which is smaller than every user id.
 const START: UserId = UserId(0);
 
-/// Decides how the next post of a locked author is delivered.
+/// Decides whether an author's next post is pushed or pulled. The caller must have locked the
+/// author.
 pub(crate) async fn choose(tx: &mut Tx, author: &User) -> Result<Delivery, DbError> {
     let Pressure { pull_from, has_many_jobs, has_many_posts } =
         db::timelines::pressure(tx, author.id, Task::QUEUE, MAX_JOBS, MAX_PUSHED).await?;
@@ -64,7 +67,8 @@ pub(crate) async fn start(tx: &mut Tx, post: &Post) -> Result<(), DbError> {
     Ok(())
 }
 
-/// Adds the jobs that clean up after a deleted post. Readers skip its remains, so these jobs only free space.
+/// Enqueues the jobs that remove a deleted post's timeline rows and boosts. Readers already skip
+/// those, so the jobs only free space.
 pub(crate) async fn undo(tx: &mut Tx, post: &Post) -> Result<(), DbError> {
     if post.delivery != Delivery::Pulled {
         db::timelines::begin_retraction(tx, post.id, post.author).await?;
@@ -82,7 +86,8 @@ pub(crate) async fn start_trimming(tx: &mut Tx) -> Result<(), DbError> {
     jobs::enqueue(tx, &Task::Trim { after: START }).await
 }
 
-/// A job. It serves one batch of the users with ids above `after`, and adds the job for the next batch.
+/// A fan-out job. It does one batch of work, usually for the next users with ids above `after`, and
+/// then enqueues the job for the following batch.
 #[derive(Clone, Copy, Serialize, Deserialize)]
 enum Task {
     Push { post: PostId, author: UserId, after: UserId },
@@ -100,7 +105,7 @@ impl Job for Task {
 }
 
 pub(crate) fn spawn_workers(app: &Arc<App>, jobs: &Jobs) {
-    // These jobs fail only while the database does, so they never give up.
+    // Retry forever, because these jobs only fail while the database is unavailable.
     let options = QueueOptions { workers: 4, attempts: u32::MAX, ..QueueOptions::default() };
     let app = Arc::clone(app);
 
@@ -110,7 +115,8 @@ pub(crate) fn spawn_workers(app: &Arc<App>, jobs: &Jobs) {
     });
 }
 
-/// The job ends in the transaction that stores its effect and its successor. So a crash neither loses nor repeats a batch.
+/// Runs one batch. A single transaction finishes the job, stores its changes, and enqueues the next
+/// job, so a crash neither loses nor repeats a batch.
 async fn run(app: &App, task: Task, attempt: &Attempt) -> Result<()> {
     let mut change = app.cache.begin().await?;
     let tx = &mut change.tx;
@@ -155,12 +161,13 @@ async fn run(app: &App, task: Task, attempt: &Attempt) -> Result<()> {
 }
 
 async fn next_followers(tx: &mut Tx, author: UserId, after: UserId) -> Result<Batch, DbError> {
-    // Without the lock, a user who unfollows at this moment could keep the post.
+    // Lock the author, as unfollowing does. Otherwise, we could push the post to a user who is
+    // unfollowing right now, and it would stay in their timeline.
     db::users::lock(tx, author).await?;
     db::follows::next_followers(tx, author, after, FOLLOWERS_PER_JOB).await
 }
 
-/// Rebuilds all timelines. They are derived data: posts and follows determine them. Other nodes may be running.
+/// Rebuilds all timelines from the posts and follows. This is safe while other nodes are running.
 pub(crate) async fn rebuild(db: &Db) -> Result<(), DbError> {
     tracing::info!("rebuilding all timelines");
 

@@ -1,4 +1,5 @@
-//! Follows and unfollows. Each changes the follower's timeline in the same transaction, so the next page is correct.
+//! Following and unfollowing. Both update the follower's timeline in the same transaction, so the
+//! next page that they read is already correct.
 
 use crate::app::App;
 use crate::cache::Change;
@@ -8,10 +9,12 @@ use crate::ids::Cursor;
 use crate::notification::{Kind, Notification};
 use crate::user::{User, UserId};
 
-/// Bounds the work for one page of a feed, which looks up each of them.
+/// The maximum number of users that one user can follow. This bounds the work for a page of the
+/// feed, which has to look up each of them.
 const MAX_FOLLOWING: i64 = 5000;
 
-/// Adds a follow, or changes whether it shows the author's boosts. By default, a new one does.
+/// Adds a follow, or changes whether an existing follow shows the author's boosts. A new follow
+/// shows them by default.
 pub(crate) async fn follow(
     app: &App,
     follower: UserId,
@@ -54,7 +57,8 @@ pub(crate) async fn unfollow(app: &App, follower: UserId, author: UserId) -> Res
     change.commit().await
 }
 
-/// Returns the follower. Locks the smaller id first, or two users who follow each other concurrently would deadlock.
+/// Locks both users, and returns the follower. The smaller id is locked first, or two users who
+/// follow each other at the same time could deadlock.
 async fn lock_both(change: &mut Change, follower: UserId, author: UserId) -> Result<User> {
     let first = change.lock_user(follower.min(author)).await?;
     let second = change.lock_user(follower.max(author)).await?;

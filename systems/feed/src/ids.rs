@@ -5,8 +5,8 @@
 //! come from one row, which a transaction keeps locked until it commits. This covers every list: posts, notifications,
 //! likes, and followers.
 //!
-//! The price is that the ends of all transactions run one after another. In return, nodes need no worker numbers, and
-//! can write while Redis is down.
+//! The price is that these transactions run one at a time from when they take an id until they
+//! commit. In return, nodes need no worker ids, and can keep writing while Redis is down.
 
 use std::time::Duration;
 
@@ -17,7 +17,8 @@ use voussoir::idgen::Layout;
 
 use crate::db;
 
-/// Ids start with the time, like Snowflake ids. So a restored backup does not repeat the ids that it has lost.
+/// The layout of ids. Like Snowflake ids, they start with a timestamp, so ids that are lost when a
+/// backup is restored are not handed out again.
 pub(crate) const LAYOUT: Layout = Layout::TWITTER;
 
 common::db::id!(
@@ -27,7 +28,7 @@ common::db::id!(
 
 /// A page of a list (keyset pagination). Its bounds are ids and not offsets, so new items do not shift it.
 ///
-/// A query returns its items in the order of reading: the newest first, or the oldest first if it reads forward.
+/// A query returns the items newest first, or oldest first if `is_forward` is set.
 #[derive(Clone, Copy)]
 pub(crate) struct Window {
     pub(crate) after: Cursor,
@@ -37,17 +38,19 @@ pub(crate) struct Window {
     pub(crate) is_forward: bool,
 }
 
-/// This node's queue for the locked row. Cloning is cheap.
+/// The queue in which this node's writes wait for the lock on the id sequence. Cloning is cheap.
 ///
-/// Without it, a burst of writes would queue inside the database (a lock convoy). There, they would hold connections
-/// and other locks, get no fair share, and time out after 2 s.
+/// Without this queue, a burst of writes would wait inside the database (a lock convoy), where they
+/// would hold connections and other locks, would not be served fairly, and would time out after 2
+/// s.
 #[derive(Clone)]
 pub(crate) struct IdQueue(Bulkhead);
 
 impl IdQueue {
     pub(crate) fn new() -> Self {
-        // Two, so that one transaction can prepare while another one waits for the row.
-        // The queue is like that of the database, in which these writes would otherwise wait.
+        // Admit two transactions at a time, so that one can do its earlier statements while the
+        // other waits for the lock. The queue is modeled on the one for database connections, where
+        // these writes would otherwise wait.
         Self(Bulkhead::builder(2).queue(4096, Duration::from_secs(10)).build())
     }
 
@@ -58,7 +61,7 @@ impl IdQueue {
     }
 }
 
-/// The right to take one id.
+/// A permit from the [`IdQueue`] to take one id.
 pub(crate) struct Turn {
     _permit: BulkheadPermit,
 }

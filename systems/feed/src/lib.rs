@@ -17,7 +17,7 @@
 
 #![forbid(unsafe_code)]
 
-// The design.
+// The modules described above.
 mod cache;
 mod fanout;
 mod ids;
@@ -27,7 +27,7 @@ mod rate_limit;
 mod retention;
 mod timeline;
 
-// The data, and the smaller features.
+// Data types and smaller features.
 mod demo;
 mod follows;
 mod media;
@@ -82,7 +82,7 @@ pub async fn start(options: Options) -> Result<Running, Error> {
         .accounts(&app.accounts)
         .needs("database", common::db::all_up)
         .rejection_response(api::rejection_response)
-        // Mastodon's clients rely on `/api/v1/instance/`.
+        // Some Mastodon clients add a trailing slash, as in `/api/v1/instance/`.
         .ignore_trailing_slash()
         .start(options.service.listen(7900), api::routes(&app), shutdown.clone())
         .await?;

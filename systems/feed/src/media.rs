@@ -1,6 +1,7 @@
 //! Images and videos, in a directory or in S3.
 //!
-//! A row exists before its object is written, and until its object is deleted. So a crash leaves no orphaned files.
+//! A file's database row is inserted before its object is written, and removed only after the
+//! object is deleted. A crash therefore leaves no orphaned objects.
 
 use axum::body::Bytes;
 use common::accounts::random_token;
@@ -39,7 +40,7 @@ pub(crate) struct MediaStore {
     db: Db,
     ids: IdQueue,
     quota: Quota,
-    /// Each upload holds about 5 MiB of memory.
+    /// Limits concurrent uploads, each of which holds about 5 MiB of memory.
     uploads: Bulkhead,
 }
 
@@ -50,12 +51,13 @@ impl MediaStore {
             db: db.clone(),
             ids: ids.clone(),
             quota: Quota::new(options.quota),
-            // A post has up to four files, which apps upload concurrently. The total bounds the memory.
+            // Allow four uploads per user, because apps upload a post's (up to) four files
+            // concurrently. The total of 16 bounds memory use.
             uploads: Bulkhead::builder(16).max_per_key(4).build(),
         })
     }
 
-    /// Returns the permit that an upload must hold.
+    /// Returns a permit to hold during an upload, or fails if too many uploads are running.
     pub(crate) fn admit(&self, owner: UserId) -> Result<BulkheadPermit> {
         let permit = self.uploads.for_key(&owner).try_acquire();
         permit.map_err(|error| problem::busy("uploads", error).into())
@@ -77,7 +79,8 @@ impl MediaStore {
         db::media::insert(&mut tx, id, owner, &name).await?;
         tx.commit().await?;
 
-        // The charge is the last step of the stream. If it fails, the object is never completed.
+        // Charge the quota at the end of the stream, when we know the size. If the charge fails,
+        // the stream fails, and the object is never completed.
         let charged = stream::try_unfold((content, 0), |(mut content, size)| async move {
             match content.next().await.transpose()? {
                 Some(piece) => {
@@ -99,7 +102,8 @@ impl MediaStore {
         Ok(tx.commit().await?)
     }
 
-    /// Discards an upload whose request has failed, because its owner never learns its id.
+    /// Discards an upload whose request has failed. Its owner never learns its id, so it could not
+    /// be used anyway.
     pub(crate) async fn abandon(&self, id: MediaId) -> Result<(), DbError> {
         let mut tx = self.db.begin().await?;
         self.discard(&mut tx, id).await?;

@@ -1,7 +1,8 @@
 //! A notification about a new follower, a mention, or a reaction.
 //!
-//! It is stored in the transaction of its cause, and has the id of that cause. So it is never lost, and it
-//! [becomes visible in order](crate::ids).
+//! A notification is stored in the same transaction as the follow, post, or reaction that caused
+//! it, and shares its id. Notifications are therefore never lost, and they [become visible in
+//! order](crate::ids).
 
 use crate::ids::Cursor;
 use crate::post::PostId;
@@ -11,7 +12,7 @@ pub(crate) struct Notification {
     pub(crate) id: Cursor,
     pub(crate) kind: Kind,
     pub(crate) sender: UserId,
-    /// `None` for a new follower.
+    /// The post that the notification is about, or `None` for a new follower.
     pub(crate) post: Option<PostId>,
     pub(crate) created: i64,
 }

@@ -28,7 +28,8 @@ pub(crate) struct Draft {
     pub(crate) idempotency_key: Option<String>,
 }
 
-/// Stores a post, and returns its id. A retry gets the id of the first one.
+/// Stores a post, and returns its id. A retry or a repeated boost returns the id of the original
+/// instead.
 pub(crate) async fn add(app: &App, author: UserId, draft: Draft) -> Result<PostId> {
     let turn = app.ids.turn().await?;
     let mut change = app.cache.begin().await?;
@@ -49,7 +50,7 @@ pub(crate) async fn add(app: &App, author: UserId, draft: Draft) -> Result<PostI
     let delivery = fanout::choose(tx, &author).await?;
 
     let id = PostId(turn.next_id(tx).await?);
-    if let Some(first) = first_copy(tx, author.id, &draft, id).await? {
+    if let Some(first) = claim_key(tx, author.id, &draft, id).await? {
         change.commit().await?;
         return Ok(first);
     }
@@ -77,7 +78,7 @@ pub(crate) async fn add(app: &App, author: UserId, draft: Draft) -> Result<PostI
     };
     db::posts::insert(tx, &post).await?;
     fanout::start(tx, &post).await?;
-    tell_others(tx, &post, target.as_ref()).await?;
+    count_and_notify(tx, &post, target.as_ref()).await?;
 
     change.commit().await?;
     Ok(id)
@@ -89,8 +90,9 @@ pub(crate) async fn by_key(app: &App, author: UserId, key: &str) -> Result<Optio
     first.map(|id| id.parse().map_err(FeedError::unavailable)).transpose()
 }
 
-/// Returns the post of an earlier request with the same key. Otherwise, remembers that `id` is that post.
-async fn first_copy(
+/// Claims the draft's idempotency key for the new post `id`. If an earlier request has already used
+/// the key, returns that request's post instead.
+async fn claim_key(
     tx: &mut Tx,
     author: UserId,
     draft: &Draft,
@@ -104,7 +106,7 @@ async fn first_copy(
 }
 
 /// Counts a reply or a boost as a reaction to its target, and notifies the users whom the post concerns.
-async fn tell_others(tx: &mut Tx, post: &Post, target: Option<&Post>) -> Result<()> {
+async fn count_and_notify(tx: &mut Tx, post: &Post, target: Option<&Post>) -> Result<()> {
     let cursor = Cursor(post.id.0);
     let mut recipients: Vec<_> = post.content.mentions.iter().map(|&(user, _)| user).collect();
 
@@ -154,7 +156,7 @@ pub(crate) async fn unboost(app: &App, user: UserId, original: PostId) -> Result
     change.commit().await
 }
 
-/// Returns what a reply or a boost means for its target.
+/// Returns the kind of reaction that a reply or a boost counts as on its target.
 fn reaction_of(post: &Post) -> Reaction {
     if post.boost_of.is_some() { Reaction::Boost } else { Reaction::Reply }
 }

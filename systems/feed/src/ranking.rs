@@ -26,11 +26,11 @@ use crate::reactions::Reaction;
 use crate::user::UserId;
 use crate::{db, timeline};
 
-/// The number of newest posts that compete.
+/// How many of the newest posts are ranked.
 const CANDIDATES: u16 = 500;
 
-/// Posts and reactions lose half of their value in this time, so yesterday's posts rarely beat today's.
-/// Stored weights depend on it.
+/// The time in which posts and reactions lose half of their score, chosen so that yesterday's posts
+/// rarely beat today's. Changing it changes the meaning of the stored weights.
 const HALF_LIFE: Duration = Duration::from_secs(6 * 3600);
 
 /// The tolerated clock skew between nodes, in milliseconds.
@@ -55,8 +55,9 @@ pub(crate) enum Fault {
 
 impl Ranking {
     pub(crate) fn new(timeout: Duration, registry: &mut Registry) -> Result<Self, Error> {
-        // SQLite has four connections for reading, so plain feeds always find one.
-        // The queue is short, because a reader who gets no turn still gets the plain feed.
+        // Rank at most two feeds at a time. SQLite has four read connections, so this leaves two
+        // for chronological feeds. The queue can be short, because a rejected reader still gets the
+        // chronological feed.
         let bulkhead = Bulkhead::builder(2).queue(64, timeout).build();
         let policy = Policy::builder().timeout(timeout).build()?;
 
@@ -77,7 +78,8 @@ pub(crate) async fn top(app: &Arc<App>, reader: UserId, window: Window) -> Optio
     match policy.call_async(|_| rank_in_turn(app, reader, window)).await {
         Ok(ids) => Some(ids),
         Err(error) => {
-            // Under overload, a warning for each request would add to the load.
+            // Log only at debug level, because under overload, a warning for each request would add
+            // to the load.
             tracing::debug!(%error, "cannot rank a feed");
             fallbacks.inc();
             None
@@ -96,7 +98,8 @@ async fn rank_in_turn(app: &Arc<App>, reader: UserId, window: Window) -> Result<
         Fault::Fails => return Err(DbError::Timeout.into()),
     }
 
-    // The timeout cannot stop a query. So a task keeps the permit until the queries end, or slow ones would pile up.
+    // The timeout cannot cancel a query that is running in the database. So rank in a separate task
+    // that holds the permit until its queries finish. Otherwise, slow queries would pile up.
     let app = Arc::clone(app);
     let task = tokio::spawn(client::inherit(async move {
         let _permit = permit;
@@ -106,7 +109,8 @@ async fn rank_in_turn(app: &Arc<App>, reader: UserId, window: Window) -> Result<
 }
 
 async fn rank(app: &App, reader: UserId, window: Window) -> Result<Vec<PostId>> {
-    // Posts from before the horizon are expensive to find, and too old to win. They only fill up a short page.
+    // Skip pushed posts from before the horizon, which are expensive to find and too old to rank
+    // well. Fall back to a complete page only if there are too few candidates to fill one.
     let newest = Window { limit: CANDIDATES, ..window };
     let mut ids = db::timelines::merge(&app.db, reader, newest, Pull::NotPushed).await?;
     if ids.len() < usize::from(window.limit) {
@@ -136,23 +140,27 @@ struct Candidate {
     score: f64,
 }
 
-/// Adds points to the weight of a post. They decay without being written again (forward decay).
+/// Adds points to a post's weight. With forward decay, they lose value over time without the stored
+/// weight being updated.
 pub(crate) fn add_points(weight: Option<DecayedWeight>, time: i64, points: f64) -> DecayedWeight {
     decay().add(nanos(time), weight, points)
 }
 
 /// Returns 1 for a new post, and half as much after each half-life.
 fn freshness(post: &Post, now: i64) -> f64 {
-    // A post from a wrong clock must not lead all feeds for a year.
+    // Give no freshness to a post from the future. If a wrong clock has dated it a year ahead, it
+    // would otherwise top every feed for that year.
     if post.created > now + CLOCK_TOLERANCE {
         return 0.0;
     }
     decay().score(nanos(now), decay().weight(nanos(post.created), 1.0))
 }
 
-/// Grows slowly with the recent reactions, so that celebrities do not hide all friends.
+/// Returns the score for a post's recent reactions. It grows logarithmically, so that celebrities
+/// do not crowd out the reader's friends.
 fn reactions(post: &Post, now: i64) -> f64 {
-    // The weight also contains reactions that were undone, or that came from a wrong clock.
+    // Cap the weight at what the current counts are worth, because it still includes reactions that
+    // were undone, and can be inflated by a wrong clock.
     let at_most = post.likes as f64 * Reaction::Like.points()
         + post.boosts as f64 * Reaction::Boost.points()
         + post.replies as f64 * Reaction::Reply.points();
@@ -180,7 +188,8 @@ fn kind(post: &Post) -> f64 {
     }
 }
 
-/// Returns the best ids first. Shows a boosted post only once, and halves each further post of an author.
+/// Returns the ids, best first. A post appears only once even if it was boosted, and each further
+/// post by the same author has its score halved again.
 fn diversify(mut candidates: Vec<Candidate>) -> impl Iterator<Item = PostId> {
     let best_first = |a: &Candidate, b: &Candidate| b.score.total_cmp(&a.score);
     candidates.sort_by(best_first);

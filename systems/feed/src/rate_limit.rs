@@ -1,8 +1,9 @@
 //! The rate limit for the changes of each user, such as posts, likes, and follows.
 //!
-//! The server already gives each client a fair share of a node. But one post can write 10,000 rows and notify 20 users,
-//! so changes have a much lower limit. It counts in Redis if there is one, or a user could multiply it by the number of
-//! nodes. While Redis is down, each node falls back to its own counts.
+//! The server already gives each client a fair share of a node. But one post can write 10,000 rows
+//! and notify 20 users, so changes have a much lower limit. If Redis is configured, the nodes count
+//! there, because a user could otherwise get the full limit on each node. While Redis is down, each
+//! node falls back to its own counts.
 
 use std::borrow::Cow;
 
@@ -20,9 +21,11 @@ use crate::user::UserId;
 pub(crate) fn layer(limit: Limit, redis: &OptionalRedis, db: &Db) -> Result<RateLimitLayer, Error> {
     #[cfg(feature = "redis")]
     if let Some(redis) = redis.get() {
-        // Two databases can share a Redis, and both can have a user with the same id.
+        // Put the database's id in the name, because two deployments can share a Redis server and
+        // have users with the same id.
         let name = format!("feed-changes-{}", db.identity().id);
-        // A node that is too busy to reach Redis in time rejects the change, so it must not give up early.
+        // Allow a long wait in the Redis client's queue, because a change is rejected if a busy
+        // node cannot send its check in time.
         let redis = redis.clone().with_queue_timeout(std::time::Duration::from_secs(10));
         let limiter = SharedLimiter::builder(name, limit).build(&redis)?;
         return Ok(RateLimitLayer::by_key(limiter, user).headers(HEADERS));
@@ -31,7 +34,7 @@ pub(crate) fn layer(limit: Limit, redis: &OptionalRedis, db: &Db) -> Result<Rate
     Ok(RateLimitLayer::by_key(RateLimiter::new(limit), user).headers(HEADERS))
 }
 
-/// The names that Mastodon's clients read.
+/// The style of rate limit headers that Mastodon's clients read.
 const HEADERS: HeaderStyle = HeaderStyle::XRateLimitEpoch;
 
 fn user(request: &Parts) -> Option<Cow<'_, str>> {

@@ -45,7 +45,8 @@ pub(crate) async fn unlike(app: &App, user: UserId, post: PostId) -> Result<()> 
     change.commit().await
 }
 
-/// Counts a reaction to a locked post.
+/// Records a reaction, and updates the post's count and weight. The caller must have locked the
+/// post.
 pub(crate) async fn add(
     tx: &mut Tx,
     id: Cursor,
@@ -55,13 +56,14 @@ pub(crate) async fn add(
 ) -> Result<(), DbError> {
     let is_first = db::reactions::add(tx, id, sender, post, reaction).await?;
 
-    // Otherwise, one user could raise a post by liking it again and again.
+    // Only a user's first reaction of each kind adds weight, and the author's own reactions add
+    // none. Otherwise, one user could push a post up by unliking and liking it repeatedly.
     let adds_weight = is_first && sender != post.author;
     let weight = adds_weight.then(|| ranking::add_points(post.weight, now(), reaction.points()));
     db::posts::count_reaction(tx, post.id, reaction, 1, weight).await
 }
 
-/// Undoes a reaction to a locked post, if there is one.
+/// Undoes a reaction, if there is one. The caller must have locked the post.
 pub(crate) async fn remove(
     tx: &mut Tx,
     sender: UserId,
@@ -75,7 +77,7 @@ pub(crate) async fn remove(
 }
 
 impl Reaction {
-    /// Returns the value for the ranking, in which a new post has 1 point.
+    /// Returns what this reaction is worth in the ranking, where a new post starts with 1 point.
     pub(crate) fn points(self) -> f64 {
         match self {
             Self::Like => 0.5,

@@ -20,7 +20,8 @@ const DAY_IN_MILLISECONDS: i64 = 24 * 3600 * 1000;
 /// Cleans up every minute. Never returns.
 pub(crate) async fn run(app: Arc<App>) {
     for minute in (0..24 * 60).cycle() {
-        // This work frees space, so it must also run on a full disk.
+        // Let the cleanup use the disk's reserve, because it frees space and so has to work on a
+        // full disk.
         if let Err(error) = disk::with_reserve(clean_up(&app, minute == 0)).await {
             tracing::warn!(%error, "cannot remove old rows and files");
         }
@@ -39,7 +40,7 @@ async fn clean_up(app: &App, is_first_of_day: bool) -> Result<()> {
 }
 
 async fn move_horizon(app: &App) -> Result<()> {
-    // In whole days, because each move visits all timelines.
+    // Move the horizon in whole days, because each move triggers a pass over all timelines.
     let today = app.db.now().await? / DAY_IN_MILLISECONDS;
     let time = (today - TIMELINE_DAYS) * DAY_IN_MILLISECONDS;
 

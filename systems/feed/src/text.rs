@@ -52,7 +52,8 @@ pub(crate) fn hashtags(text: &str) -> BTreeSet<String> {
     names.collect()
 }
 
-/// Converts a post to HTML, with the classes by which clients recognize links. No character can become markup.
+/// Converts a post to HTML, with the CSS classes by which clients recognize mentions and hashtags.
+/// The text is escaped, so users cannot inject markup.
 pub(crate) fn html(content: &Content, origin: &str) -> String {
     if content.text.is_empty() {
         return String::new();
@@ -60,7 +61,8 @@ pub(crate) fn html(content: &Content, origin: &str) -> String {
 
     let mut html = String::from("<p>");
     for (token, source) in tokens(&content.text) {
-        // Names and hashtags have no characters that need escaping.
+        // Mentions and hashtags are written unescaped, because they cannot contain special
+        // characters.
         _ = match token {
             Token::Character('<') => html.write_str("&lt;"),
             Token::Character('>') => html.write_str("&gt;"),
@@ -83,7 +85,8 @@ pub(crate) fn html(content: &Content, origin: &str) -> String {
                     None => html.write_str(source),
                 }
             }
-            // A post from before there were hashtags is in none of their lists.
+            // A post that was stored without hashtags does not appear in any hashtag's timeline, so
+            // do not link to one.
             Token::Hashtag(_) if content.hashtags.is_empty() => html.write_str(source),
             Token::Hashtag(name) => write!(
                 html,
@@ -96,7 +99,7 @@ pub(crate) fn html(content: &Content, origin: &str) -> String {
     html + "</p>"
 }
 
-/// Splits a string into tokens, each with its source.
+/// Splits a string into tokens, and returns each with the text that it was parsed from.
 fn tokens(mut rest: &str) -> impl Iterator<Item = (Token<'_>, &str)> {
     let mut is_inside_word = false;
 
@@ -116,13 +119,14 @@ fn tokens(mut rest: &str) -> impl Iterator<Item = (Token<'_>, &str)> {
 fn link(text: &str) -> Option<(Token<'_>, usize)> {
     if let Some(rest) = text.strip_prefix('@') {
         let name = take_while(rest, |next| is_word(next) || next == '-');
-        // `@ada@elsewhere` is a user of another server.
+        // `@ada@elsewhere` refers to a user on another server, so it is not a mention.
         let is_local = !rest[name.len()..].starts_with('@') && is_name(&name.to_ascii_lowercase());
         return is_local.then_some((Token::Mention(name), 1 + name.len()));
     }
 
     if let Some(rest) = text.strip_prefix('#') {
-        // Whole graphemes, because many scripts have marks that are not letters.
+        // Take whole graphemes, because many scripts have combining marks that do not count as
+        // letters.
         let is_letter = |grapheme: &&str| {
             grapheme.starts_with(is_word)
                 && grapheme.chars().all(|it| is_word(it) || !it.is_ascii())
@@ -137,7 +141,7 @@ fn link(text: &str) -> Option<(Token<'_>, usize)> {
         return None;
     }
 
-    // Punctuation at the end belongs to the sentence.
+    // Leave out trailing punctuation, which belongs to the sentence and not to the URL.
     let word = take_while(text, |next| !next.is_whitespace() && !"<>\"".contains(next));
     let has_parenthesis = word.contains('(');
     let url =

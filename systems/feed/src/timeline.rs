@@ -6,9 +6,10 @@
 //! 2. the rows that [fan-out on write](crate::fanout) has pushed to the reader;
 //! 3. the posts that were not pushed, which the reader pulls from each author (fan-out on read).
 //!
-//! No source has to supply more than one page. The third one uses a partial index of the posts that are not pushed, so
-//! an ordinary author costs one lookup that finds nothing. [One statement](db::timelines::merge) reads all three, or a
-//! post whose fan-out ends between two statements would be in neither.
+//! No source has to supply more than one page. The third uses a partial index of the posts that are
+//! not pushed, so an ordinary author costs one index lookup that finds nothing. We read all three
+//! sources in [one statement](db::timelines::merge), because a post whose fan-out finishes between
+//! two statements could be missed by both.
 
 use common::Db;
 use common::db::DbError;
@@ -22,17 +23,19 @@ use crate::user::UserId;
 pub(crate) async fn page(db: &Db, reader: UserId, window: Window) -> Result<Vec<PostId>, DbError> {
     let page = db::timelines::merge(db, reader, window, Pull::NotPushed).await?;
 
-    // Read after the page, because the horizon may move meanwhile.
+    // Read the horizon after the page. Otherwise, it could move in between, and we would miss posts
+    // that were just trimmed.
     let horizon = db::settings::horizon(db).await?;
     if searched_after(&page, window) >= horizon {
         return Ok(page);
     }
 
-    // Posts this old have been trimmed from timelines. Pulling all of them is slower, but few readers go back so far.
+    // The page reaches back before the horizon, where timelines have been trimmed, so pull from all
+    // authors instead. That is slower, but few readers go back this far.
     db::timelines::merge(db, reader, window, Pull::Everything).await
 }
 
-/// Returns the id above which the page must be complete.
+/// Returns the exclusive lower bound of the range of ids that the page covers.
 fn searched_after(page: &[PostId], window: Window) -> Cursor {
     let is_full = page.len() == usize::from(window.limit);
     match page.last() {

@@ -1,13 +1,14 @@
-//! A user, which Mastodon calls an account. Passwords and tokens belong to the account of `common` with the same name.
+//! A user, which Mastodon calls an account. The user's password and tokens are stored separately,
+//! in the `common` crate's account with the same name.
 
 common::db::id!(pub(crate) UserId);
 
 pub(crate) struct User {
     pub(crate) id: UserId,
     pub(crate) name: String,
-    /// Like all times, in milliseconds since the Unix epoch.
+    /// When the user was created. Like all times here, it is in milliseconds since the Unix epoch.
     pub(crate) created: i64,
-    /// 0 before the first post.
+    /// When the user last posted, or 0 if they never have.
     pub(crate) last_posted: i64,
     pub(crate) followers: i64,
     pub(crate) following: i64,

@@ -19,10 +19,11 @@ use crate::app::App;
 use crate::error::{FeedError, Result};
 use crate::user::UserId;
 
-/// The header with which a service or an operator names another user.
+/// The header with which a service or an operator makes a request on behalf of another user.
 const ACT_FOR: &str = "act-for";
 
-/// Adds the middleware to routes. Without it, [`Viewer`] and [`Me`] fail, so a route cannot forget its scope.
+/// A builder that wraps routes in the access middleware. The [`Viewer`] and [`Me`] extractors fail
+/// on a route that is not wrapped, so nobody can forget to declare a scope.
 pub(super) struct Access(Arc<App>);
 
 impl Access {
@@ -30,12 +31,14 @@ impl Access {
         Self(Arc::clone(app))
     }
 
-    /// Requires a scope from the tokens of apps. The route is public unless its handler extracts [`Me`].
+    /// Wraps a route so that an app's token must have `scope`. Anonymous requests are still
+    /// allowed, unless the handler extracts [`Me`] or the server runs with `--members-only`.
     pub(super) fn read(&self, scope: &'static str, route: Route<Arc<App>>) -> Route<Arc<App>> {
         route.layer(map_request_with_state((Arc::clone(&self.0), scope), authenticate))
     }
 
-    /// Requires a user and a scope, and counts one change against the user's rate limit.
+    /// Wraps a route so that it requires a user and `scope`, and counts as one change against the
+    /// user's rate limit.
     pub(super) fn write(&self, scope: &'static str, route: Route<Arc<App>>) -> Route<Arc<App>> {
         self.write_n(scope, 1, route)
     }
@@ -46,7 +49,8 @@ impl Access {
         changes: u32,
         route: Route<Arc<App>>,
     ) -> Route<Arc<App>> {
-        // The last layer runs first.
+        // The layer added last runs first, so `read` authenticates the user before the rate limit
+        // needs their id.
         let rate_limit = self.0.rate_limit.clone().cost(move |_| changes);
         let route = route.cost(super::PAGE).layer(rate_limit).layer(map_response(translate_limit));
         self.read(scope, route)
@@ -102,7 +106,8 @@ async fn authenticate(
 }
 
 async fn account(app: &App, scope: &str, request: &mut Parts) -> Result<Option<Account>> {
-    // Browsers add cookies and remembered passwords automatically, so this extractor rejects cross-site changes (CSRF).
+    // Without a bearer token, fall back to the `Account` extractor. It rejects cross-site writes
+    // (CSRF), because browsers attach cookies and remembered passwords automatically.
     let Some(bearer) = credentials(&request.headers, "bearer") else {
         return Ok(Option::from_request_parts(request, &()).await?);
     };
@@ -133,7 +138,8 @@ async fn user_of(app: &App, account: &Account, headers: &HeaderMap) -> Result<Us
     app.user_named(name).await?.ok_or(FeedError::NotFound("user"))
 }
 
-/// Makes the rate limiter's response look like Mastodon's: the reset is a date, and a rejection has a body.
+/// Converts the rate limiter's response to Mastodon's format, in which `X-RateLimit-Reset` is a
+/// date, and a rejection has a JSON body.
 async fn translate_limit(mut response: Response) -> Response {
     if let Some(reset) = response.headers_mut().get_mut("x-ratelimit-reset")
         && let Some(seconds) = number(reset).and_then(|seconds| i64::try_from(seconds).ok())

@@ -1,4 +1,4 @@
-//! Shows and follows users. Mastodon calls them accounts.
+//! The routes for viewing and following users, which Mastodon calls accounts.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -89,7 +89,7 @@ async fn relationships(app: Shared, Me(me): Me, params: Params) -> Answer {
     describe(&app, me, &others).await.map(Json)
 }
 
-/// Returns the relationship with each of the others.
+/// Returns Mastodon's `Relationship` entity between `me` and each user in `others`.
 async fn describe(app: &App, me: UserId, others: &[UserId]) -> Result<Value> {
     let followed = db::follows::followed_among(&app.db, me, others).await?;
     let shows_boosts: HashMap<_, _> = followed.into_iter().collect();
@@ -101,7 +101,7 @@ async fn describe(app: &App, me: UserId, others: &[UserId]) -> Result<Value> {
             "following": shows_boosts.contains_key(id),
             "showing_reblogs": shows_boosts.get(id) == Some(&true),
             "followed_by": followers.contains(id),
-            // Features that we lack.
+            // Constants for features that we do not support.
             "notifying": false, "requested": false, "requested_by": false, "languages": null,
             "blocking": false, "blocked_by": false, "domain_blocking": false,
             "muting": false, "muting_notifications": false, "endorsed": false, "note": "",

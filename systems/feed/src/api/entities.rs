@@ -20,7 +20,7 @@ use crate::reactions::Reaction;
 use crate::user::{User, UserId};
 use crate::{db, text};
 
-/// The rows that the entities of one response need.
+/// The posts, users, and reactions from which the entities of one response are built.
 pub(super) struct Rows<'a> {
     origin: &'a str,
     posts: HashMap<PostId, Arc<Post>>,
@@ -43,12 +43,13 @@ impl Viewer {
         Ok(Rows { origin: &self.origin, posts, users, own_reactions })
     }
 
-    /// Checks in the database that a post exists, because a cache may be stale. For a boost, returns the boosted post.
+    /// Returns `id`, or the boosted post's id if `id` is a boost, and fails with 404 if the post
+    /// does not exist. This asks the database, because a cache may still hold a deleted post.
     pub(super) async fn find(&self, id: PostId) -> Result<PostId> {
         db::posts::shown(&self.app.db, id).await?.ok_or(FeedError::NotFound("post"))
     }
 
-    /// Responds with a post that this request has found or written.
+    /// Responds with a post. The caller must have checked that it exists, or have just written it.
     pub(super) async fn status(&self, id: PostId) -> Answer {
         let rows = self.rows(&[id], Vec::new()).await?;
         rows.status(id).map(Json).ok_or(FeedError::NotFound("post"))
@@ -112,9 +113,9 @@ impl Rows<'_> {
             "replies_count": post.replies,
             "favourited": has(Reaction::Like),
             "reblogged": has(Reaction::Boost),
-            // For our page. Other clients ignore it.
+            // An extra field for our own page, which other clients ignore.
             "pulled": post.delivery == Delivery::Pulled,
-            // Features that we lack.
+            // Constants for features that we do not support.
             "visibility": "public", "muted": false, "bookmarked": false,
             "emojis": [], "card": null, "poll": null, "edited_at": null,
         });
@@ -149,7 +150,7 @@ impl Rows<'_> {
             "statuses_count": user.posts,
             "followers_count": user.followers,
             "following_count": user.following,
-            // Features that we lack.
+            // Constants for features that we do not support.
             "avatar": avatar, "avatar_static": avatar, "header": avatar, "header_static": avatar,
             "note": "", "locked": false, "bot": false, "group": false, "discoverable": true,
             "emojis": [], "fields": [],

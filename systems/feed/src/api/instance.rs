@@ -16,12 +16,14 @@ use crate::app::App;
 use crate::error::FeedError;
 use crate::text::URL_LENGTH;
 
-/// The version of Mastodon whose API we follow. From 4.3 on, clients ask for grouped notifications.
+/// The version of Mastodon whose API we implement. If we claimed 4.3 or later, clients would ask
+/// for grouped notifications, which we do not have.
 const MASTODON: &str = "4.2.0";
 
 const DESCRIPTION: &str = env!("CARGO_PKG_DESCRIPTION");
 
-/// Lists of features that we lack. Clients load them when they start, and some give up after a 404.
+/// The list endpoints of features that we do not support. They return an empty list, because
+/// clients load them at startup, and some give up after a 404.
 const ALWAYS_EMPTY: [&str; 22] = [
     "announcements",
     "blocks",
@@ -121,7 +123,8 @@ async fn find_nodeinfo(headers: HeaderMap) -> Answer {
     Ok(Json(json!({ "links": [link] })))
 }
 
-/// Clients for several kinds of servers choose their protocol by the name of the software, or else by `upstream`.
+/// Describes the server software. Clients that support several kinds of servers choose their
+/// protocol by `software.name`, or else by `upstream`, so we name Mastodon there.
 async fn nodeinfo(app: Shared) -> Answer {
     let totals = app.cache.totals().await?;
 
@@ -136,7 +139,8 @@ async fn nodeinfo(app: Shared) -> Answer {
     })))
 }
 
-/// Handles a request for which there is no route.
+/// Handles requests that match no route. Unsupported features that clients rely on get an empty or
+/// constant response, and everything else gets 404.
 pub(super) async fn missing_feature(method: Method, uri: Uri) -> Answer {
     let path = uri.path();
     let name = path.strip_prefix("/api/v1/").or_else(|| path.strip_prefix("/api/v2/"));

@@ -43,7 +43,7 @@ pub(super) const TYPES: [(&str, usize, &[u8]); 9] = [
 ];
 
 pub(super) fn routes(access: &Access) -> Routes<Arc<App>> {
-    // With space for the description and the headers of the parts.
+    // Allow 8 KiB on top of the file for the description and the multipart headers.
     let upload = post(upload).transfer().max_body(MAX_UPLOAD + 8192);
     let upload = access.write_n("write:media", UPLOAD_COST, upload);
     let show = access.read("write:media", get(show));
@@ -76,7 +76,7 @@ async fn upload(viewer: Viewer, Me(me): Me, request: Request) -> Answer {
     answer
 }
 
-/// Reads a form up to the end of its file.
+/// Reads a form up to and including its `file` field, and stores the file.
 async fn next_file(
     app: &App,
     owner: UserId,
@@ -96,7 +96,8 @@ async fn read_other(mut field: Field<'_>, params: &mut Params) -> Result<()> {
     match field.name() {
         "file" => Err(FeedError::invalid("file", "only one")),
         "description" => {
-            // A character has at most four bytes.
+            // A character takes at most four bytes, so this reads enough to detect a description
+            // that is too long.
             let text = field.read(4 * MAX_DESCRIPTION + 1).await?;
             params.add("description", &String::from_utf8_lossy(&text))?;
             params.text("description", MAX_DESCRIPTION).map(drop)
@@ -105,7 +106,8 @@ async fn read_other(mut field: Field<'_>, params: &mut Params) -> Result<()> {
     }
 }
 
-/// Detects the media type from the content. `toot` names no type, and an attacker names a wrong one.
+/// Stores an uploaded file, and detects its media type from its first bytes. We ignore the declared
+/// type, because `toot` sends none, and an attacker would send a false one.
 async fn store(app: &App, owner: UserId, mut file: Field<'_>) -> Result<Media> {
     let start = file.read(12).await?;
     let known = TYPES.iter().find(|(_, at, mark)| start.get(*at..at + mark.len()) == Some(mark));
@@ -141,7 +143,8 @@ async fn save(viewer: &Viewer, mut media: Media, params: &Params) -> Answer {
     Ok(Json(attachment(&viewer.origin, &media)))
 }
 
-/// Needs no token, because clients send none for media. Nobody can guess the name.
+/// Serves an uploaded file. This requires no token, because clients do not send one for media. The
+/// file's random name protects it instead.
 async fn download(
     app: Shared,
     Segment(name): Segment<String>,

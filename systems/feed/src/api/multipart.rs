@@ -1,8 +1,9 @@
 //! Reads `multipart/form-data` with bounded memory, however the bytes arrive.
 //!
-//! By default, axum's parser buffers all that a client has sent before it looks at any of it, and it waits without a
-//! limit for a boundary or the end of a header. So we read the body ourselves, and pass on one piece each time that the
-//! parser cannot continue. Whether a form is valid then depends only on its bytes, and never on their timing.
+//! By default, axum's parser buffers everything that a client has sent before it looks at any of
+//! it, and it buffers without limit while it searches for a boundary or the end of a header. So we
+//! read the body ourselves, and hand the parser one piece whenever it cannot continue. Whether a
+//! form is valid then depends only on its bytes, and never on their timing.
 
 use std::collections::VecDeque;
 use std::convert::Infallible;
@@ -18,10 +19,11 @@ use parking_lot::Mutex;
 
 use crate::error::{FeedError, Result};
 
-/// The most bytes that the parser gets in one step.
+/// The maximum number of bytes that we hand to the parser at a time.
 const PIECE: usize = 32 << 10;
 
-/// The most bytes that the parser may need before it returns a field or a part of one.
+/// The maximum number of bytes that the parser can consume without returning a field or a chunk of
+/// one.
 const MAX_LOOKAHEAD: usize = 64 << 10;
 
 const MAX_FIELDS: usize = 200;
@@ -32,7 +34,7 @@ pub(super) struct Form {
     fields: usize,
 }
 
-/// A field. Read it to its end before you ask for the next one.
+/// One field of a [`Form`]. Read it to its end before you ask for the next field.
 pub(super) struct Field<'a> {
     field: multipart::Field<'a>,
     input: &'a mut Input,
@@ -42,7 +44,7 @@ struct Input {
     body: BodyDataStream,
     /// What is left of the last chunk of the body.
     rest: Bytes,
-    /// The stream that the parser reads. `None` ends it.
+    /// The pieces that the parser has yet to read, where `None` marks the end of the body.
     queue: Arc<Mutex<VecDeque<Option<Bytes>>>>,
 }
 
@@ -52,7 +54,8 @@ impl Form {
         let input =
             Input { body: body.into_data_stream(), rest: Bytes::new(), queue: Arc::default() };
 
-        // It needs no waker, because `Input::run` polls the parser again after each piece.
+        // This stream can return `Pending` without registering a waker, because `Input::run` polls
+        // the parser again after it queues each piece.
         let queue = Arc::clone(&input.queue);
         let pieces =
             stream::poll_fn(move |_| queue.lock().pop_front().map_or(Poll::Pending, Poll::Ready));
@@ -155,7 +158,8 @@ mod tests {
 
     type Fields = Vec<(String, Vec<u8>)>;
 
-    /// Sends a body in chunks of random sizes. Depending on the seed, no chunk, some, or all of them make the reader wait.
+    /// Parses a body that arrives in chunks of random sizes. Depending on the seed, the reader has
+    /// to wait for none, some, or all of the chunks.
     async fn parse(body: &str, random: &mut Rng) -> Result<Fields> {
         let largest = [body.len() / 2000 + 1, 3000, 40_000, body.len()][random.usize(..4)];
         let share_of_waits = [0.0, 0.5, 1.0][random.usize(..3)];
@@ -184,7 +188,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_result_depends_only_on_the_bytes_of_a_form() {
+    async fn parsing_does_not_depend_on_chunk_sizes_or_timing() {
         for seed in 0..60 {
             let random = &mut Rng::with_seed(seed);
             let mut fields = Fields::new();

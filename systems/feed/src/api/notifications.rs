@@ -34,7 +34,8 @@ async fn list(viewer: Viewer, Me(me): Me, paging: Paging<40>) -> Result<Response
     Ok(paging.respond(page.iter().map(|one| (one.id, rows.notification(one)))))
 }
 
-/// Clients also name types that we never create, such as `poll`.
+/// Returns the kinds of notification that `types` and `exclude_types` select. Unknown types are
+/// ignored, because clients also list types that we never create, such as `poll`.
 fn kinds(params: &Params) -> Vec<Kind> {
     let is_in = |list, kind| params.all(list).any(|given| given == notification_type(kind));
     let wants_all = params.get("types").is_none();

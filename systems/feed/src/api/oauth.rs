@@ -24,7 +24,8 @@ use client::{Client, decode, encode, hash};
 use scopes::Scopes;
 pub(super) use token::Token;
 
-/// The `redirect_uri` of apps into which users paste the code.
+/// The special `redirect_uri` of apps that cannot receive a redirect, so the user pastes the code
+/// into them.
 const NO_REDIRECT: &str = "urn:ietf:wg:oauth:2.0:oob";
 
 const WRONG_GRANT: FeedError =
@@ -40,7 +41,8 @@ pub(super) fn routes() -> Routes<Arc<App>> {
         .route("/oauth/revoke", post(revoke).cost(PAGE))
 }
 
-/// Returns the routes with which users consent. Other sites must not call them.
+/// Returns the routes of the consent page. They are kept apart from the API so that they get no
+/// CORS headers, because other sites must not call them.
 pub(super) fn consent_routes() -> Routes<Arc<App>> {
     let page = pages::consent();
 
@@ -88,7 +90,8 @@ async fn verify(app: Shared, headers: HeaderMap) -> Answer {
     Ok(Json(token.client.entity()))
 }
 
-/// Tells the page what `authorize` would allow with the same parameters.
+/// Returns what the consent page should ask the user: which app is asking, and which rights
+/// `authorize` would grant it with the same parameters.
 async fn question(params: Params) -> Answer {
     let client = Client::named(&params)?;
     let target = Some(client.redirect(&params)?.to_string()).filter(|url| url != NO_REDIRECT);
@@ -159,7 +162,7 @@ async fn token(
         }
         "password" => {
             let scopes = client.requested_scopes(&params)?;
-            // Clients ask for an email address.
+            // Clients ask the user for an email address, so use only the part before the `@`.
             let name = get("username").split('@').next().unwrap_or_default();
 
             let account = accounts.by_password(name, get("password"), &network).await;
@@ -185,7 +188,8 @@ async fn token(
     Ok(([(CACHE_CONTROL, "no-store")], Json(entity)))
 }
 
-/// Whoever has a token may revoke it, so this needs no secret of the app.
+/// Revokes a token. This does not require the app's secret, because anyone who holds a token is
+/// allowed to revoke it.
 async fn revoke(app: Shared, params: Params) -> Answer {
     if let Some(token) = params.get("token").and_then(Token::parse) {
         app.accounts.revoke(&token.secret).await?;

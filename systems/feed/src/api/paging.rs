@@ -1,4 +1,4 @@
-//! Mastodon's pagination: `max_id`, `since_id`, `min_id`, `limit`, and the header `Link`.
+//! Mastodon's pagination: `max_id`, `since_id`, `min_id`, `limit`, and the `Link` header.
 
 use axum::Json;
 use axum::extract::{FromRequest, Request};
@@ -18,17 +18,20 @@ use crate::ids::{Cursor, Window};
 
 const MAX_LIMIT: u16 = 80;
 
-/// A query reads and drops all rows before its offset.
+/// The largest allowed `offset`. A query has to read and discard all rows before its offset, so
+/// large offsets are expensive.
 const MAX_OFFSET: u16 = 10_000;
 
-/// A list ends early at this size, which 600 typical posts would reach. A post full of links can be 100 times as large
-/// as a typical one, so a bound on the number of posts does not bound the memory of a response.
+/// The size of JSON at which a list is cut off, which is enough for 600 typical posts. Limiting the
+/// number of posts is not enough to bound a response's memory, because a post full of links can be
+/// 100 times as large as a typical one.
 const MAX_LIST_BYTES: usize = 1 << 20;
 
-/// The JSON of most posts is smaller.
+/// The size up to which a post's JSON counts as typical. Most posts are smaller.
 const USUAL_BYTES: usize = 4 << 10;
 
-/// A request for a page of a list. Pages of posts have 20 items by default, and the others 40.
+/// A request for one page of a list. By default, a page has 20 items for lists of posts, and 40 for
+/// other lists.
 pub(super) struct Paging<const DEFAULT_LIMIT: u16 = 20> {
     pub(super) window: Window,
     pub(super) params: Params,
@@ -59,8 +62,9 @@ impl<S: Send + Sync, const DEFAULT_LIMIT: u16> FromRequest<S> for Paging<DEFAULT
 impl<const DEFAULT_LIMIT: u16> Paging<DEFAULT_LIMIT> {
     /// Responds with the newest item first, and with links to the older and the newer ones.
     ///
-    /// The items must be in the order of reading, so that a list that ends early leaves no gap after the client's
-    /// cursor. An item without an entity has just been deleted.
+    /// Pass the items in the order in which the query read them, starting at the client's cursor,
+    /// so that cutting off a large page leaves no gap. Items whose entity is `None` have just been
+    /// deleted, and are skipped.
     pub(super) fn respond(&self, items: impl Iterator<Item = (Cursor, Option<Value>)>) -> Response {
         let mut cursors = Vec::new();
         let mut list = List::of(items.filter_map(|(cursor, entity)| {
@@ -98,7 +102,8 @@ pub(super) fn range(params: &Params, default_limit: u16) -> Result<Range> {
     Ok(Range { offset, limit: limit(params, default_limit)? })
 }
 
-/// Clients ask for large pages, and expect the largest that the server allows.
+/// Reads `limit`, and clamps it instead of rejecting it, because clients ask for large pages and
+/// expect to get the largest one that the server allows.
 fn limit(params: &Params, default: u16) -> Result<u16> {
     let Some(limit) = params.number("limit")? else { return Ok(default) };
     Ok(u16::try_from(limit).unwrap_or(MAX_LIMIT).clamp(1, MAX_LIMIT))
@@ -109,7 +114,8 @@ fn limit(params: &Params, default: u16) -> Result<u16> {
 pub(super) struct List(pub(super) Vec<Box<RawValue>>);
 
 impl List {
-    /// Takes entities until the list is full, and creates no further one.
+    /// Collects entities until the list reaches its size limit, and leaves the rest of the iterator
+    /// unevaluated.
     pub(super) fn of(entities: impl Iterator<Item = Value>) -> Self {
         let mut list = Vec::new();
         let mut bytes = 0;
@@ -125,8 +131,9 @@ impl List {
         Self(list)
     }
 
-    /// Takes all entities of typical size, and large ones until they have used up the bound. It is for a list that has
-    /// no next page, in which a few large posts must not hide all others.
+    /// Collects all entities of typical size, but large ones only until they add up to the size
+    /// limit. Use this for a list that has no next page, where a few large posts must not crowd out
+    /// all the others.
     pub(super) fn without_excess(entities: impl Iterator<Item = Value>) -> Self {
         let mut large_bytes = 0;
         let fitting = entities.map(|entity| serialize(&entity)).filter(|json| {

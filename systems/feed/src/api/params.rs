@@ -30,7 +30,8 @@ impl<S: Send + Sync> FromRequest<S> for Params {
         if content_type.starts_with("multipart/") {
             let mut form = Form::new(request).await?;
             while let Some(mut field) = form.next_field().await? {
-                // The server has bounded the body.
+                // Reading without a limit is safe, because the server limits the size of the whole
+                // body.
                 let value = field.read(usize::MAX).await?;
                 params.add(field.name(), &String::from_utf8_lossy(&value))?;
             }
@@ -40,7 +41,8 @@ impl<S: Send + Sync> FromRequest<S> for Params {
         let body = Bytes::from_request(request, state).await.map_err(FeedError::unreadable_body)?;
         match body.trim_ascii().first() {
             None => {}
-            // `curl -d` calls its JSON a form.
+            // `curl -d` sends a form's `Content-Type` by default, so also treat a body that starts
+            // with `{` as JSON.
             Some(&first) if first == b'{' || content_type.contains("json") => {
                 params.add_json(&body)?;
             }
@@ -81,7 +83,8 @@ impl Params {
     }
 
     pub(super) fn add(&mut self, name: &str, value: &str) -> Result<()> {
-        // Each value of an array gets a copy of the name, so a small body could need much memory.
+        // Limit the length of names as well as the number of values. Each element of a JSON array
+        // gets its own copy of the name, so a small body could otherwise take a lot of memory.
         if name.len() > MAX_NAME || self.0.len() == MAX_VALUES {
             return Err(FeedError::Invalid(format!(
                 "A request can have at most {MAX_VALUES} values, with names of at most {MAX_NAME} bytes."
@@ -107,12 +110,14 @@ impl Params {
         self.all(name).last()
     }
 
-    /// Returns a string of at most `max` characters. A missing one is empty.
+    /// Returns a text parameter, or an empty string if it is missing. Fails if it is longer than
+    /// `max` characters.
     pub(super) fn text(&self, name: &'static str, max: usize) -> Result<&str> {
         check_text(name, self.get(name).unwrap_or_default(), max)
     }
 
-    /// As in Mastodon, all but a few values are true.
+    /// Returns a boolean parameter. As in Mastodon, every value is true except `0`, `f`, `false`,
+    /// and `off`.
     pub(super) fn boolean(&self, name: &'static str) -> Option<bool> {
         let value = self.get(name)?;
         Some(!["0", "f", "false", "off"].iter().any(|no| value.eq_ignore_ascii_case(no)))
@@ -134,7 +139,8 @@ impl Params {
         self.all(name).map(|text| parse_number(name, text)).collect()
     }
 
-    /// Rejects parameters for features that we lack. Ignoring them would do something that the user did not intend.
+    /// Fails if the request has one of these parameters, which belong to features that we do not
+    /// support. Ignoring them would do something that the user did not intend.
     pub(super) fn reject(&self, names: &[&'static str]) -> Result<()> {
         match names.iter().find(|name| self.get(name).is_some()) {
             Some(name) => Err(unsupported(name)),
@@ -147,7 +153,8 @@ pub(super) fn unsupported(name: &str) -> FeedError {
     FeedError::Invalid(format!("This server does not support `{name}`."))
 }
 
-/// Checks the length. Also rejects control characters, which could inject escape sequences into a reader's terminal.
+/// Checks that a text has at most `max` characters. Also rejects control characters other than line
+/// breaks and tabs, because they could inject escape sequences into a reader's terminal.
 pub(super) fn check_text<'a>(name: &str, text: &'a str, max: usize) -> Result<&'a str> {
     if text.chars().count() > max {
         return Err(FeedError::invalid(name, format!("at most {max} characters")));
@@ -163,7 +170,8 @@ fn parse_number(name: &str, text: &str) -> Result<i64> {
     number.ok_or_else(|| FeedError::invalid(name, "a number from 0 to 2^63 - 1"))
 }
 
-/// The variable segment of a path, such as an id. A malformed one names nothing, so it gets 404.
+/// An extractor for the variable segment of a path, such as an id. A malformed segment gets 404,
+/// because no such resource can exist.
 pub(super) struct Segment<T>(pub(super) T);
 
 impl<S: Send + Sync, T: FromStr> FromRequestParts<S> for Segment<T> {
@@ -171,7 +179,8 @@ impl<S: Send + Sync, T: FromStr> FromRequestParts<S> for Segment<T> {
 
     async fn from_request_parts(request: &mut Parts, state: &S) -> Result<Self> {
         let segment = Path::<String>::from_request_parts(request, state).await.ok();
-        // PostgreSQL cannot compare with the character 0.
+        // Keep control characters out of queries, because PostgreSQL fails on text that contains
+        // NUL.
         let segment = segment.filter(|segment| !segment.contains(char::is_control));
         segment
             .and_then(|segment| segment.parse().ok())

@@ -15,10 +15,12 @@ use crate::post::{Content, PostId};
 use crate::publish::{self, Draft};
 use crate::text;
 
-/// The limit for the text and its content warning together, as [`text::length`] counts.
+/// The maximum length of a post's text and content warning together, as counted by
+/// [`text::length`].
 pub(super) const MAX_CHARACTERS: usize = 500;
 
-/// A URL or an emoji counts little, but can have any length.
+/// The maximum size of the same text in bytes. We need this limit, too, because a URL or an emoji
+/// counts as a few characters however long it is.
 const MAX_BYTES: usize = 16 << 10;
 
 pub(super) const MAX_MEDIA: usize = 4;
@@ -33,7 +35,8 @@ pub(super) fn routes(access: &Access) -> Routes<Arc<App>> {
 async fn create(viewer: Viewer, Me(me): Me, headers: HeaderMap, params: Params) -> Answer {
     let app = &viewer.app;
 
-    // A retry must succeed even if the post that it replies to has been deleted since.
+    // Look up the idempotency key before validating anything else, because a retry must succeed
+    // even if the post that it replies to has since been deleted.
     let key = idempotency_key(&headers)?;
     if let Some(key) = key
         && let Some(first) = publish::by_key(app, me, key).await?
@@ -77,7 +80,8 @@ fn idempotency_key(headers: &HeaderMap) -> Result<Option<&str>> {
     check_text("Idempotency-Key", key, 255).map(Some)
 }
 
-/// Checks each value, so that a post never becomes public because a client has sent two.
+/// Fails unless the post is meant to be public. This checks every `visibility` value, so that a
+/// request with both `direct` and `public` never results in a public post.
 fn require_public(params: &Params) -> Result<()> {
     if params.all("visibility").all(|visibility| visibility == "public") {
         return Ok(());

@@ -68,7 +68,8 @@ async fn users(viewer: &Viewer, params: &Params, range: Range) -> Result<Vec<Val
         return Ok(Vec::new());
     }
 
-    // Adds the user of an account that has not been used yet.
+    // An account only gets its `users` row when its name is first used. Create that row now if it
+    // is missing, so that searching for the exact name finds it.
     app.user_named(&prefix).await?;
 
     let ids = if params.flag("following") {

@@ -65,7 +65,7 @@ async fn thread(viewer: Viewer, Segment(id): Segment<PostId>) -> Result<Json<Thr
     Ok(Json(Thread { ancestors, descendants: list(&below) }))
 }
 
-/// Sorts replies, which come with their parents, so that each is followed by its own replies.
+/// Sorts `(reply, parent)` pairs depth first, so that each reply is followed by its own replies.
 fn depth_first(root: PostId, replies: &[(PostId, PostId)]) -> Vec<PostId> {
     let mut children: HashMap<_, Vec<_>> = HashMap::new();
     for &(reply, parent) in replies.iter().rev() {
@@ -96,7 +96,8 @@ async fn remove(viewer: Viewer, Me(me): Me, Segment(id): Segment<PostId>) -> Ans
     let app = &viewer.app;
     let shown = viewer.find(id).await?;
 
-    // Clients offer the plain text for a new draft.
+    // Include the post's plain text in the response, because clients use it for "delete and
+    // redraft".
     let mut status = viewer.status(id).await?;
     let posts = app.cache.posts(&[shown]).await?;
     status["text"] = json!(posts.get(&shown).map(|post| &post.content.text));

@@ -39,12 +39,14 @@ async fn home(viewer: Viewer, Me(me): Me, paging: Paging) -> Result<Response> {
     respond(&viewer, ids, &paging).await
 }
 
-/// Mastodon has no ranked feed, but its clients can show lists.
+/// Returns the list "Top", which is how we offer the ranked feed. Mastodon has no ranked feed, but
+/// its clients can show lists.
 fn top_list() -> Value {
     json!({ "id": "1", "title": "Top", "replies_policy": "followed", "exclusive": false })
 }
 
-/// Has only one page: the order changes with each reaction, so a second page would skip and repeat posts.
+/// Responds with the ranked feed. It has only one page, because the order changes with each
+/// reaction, and a second page would skip and repeat posts.
 async fn top(viewer: Viewer, Me(me): Me, paging: Paging) -> Result<Response> {
     if paging.params.get("max_id").is_some() {
         return Ok(nothing());
@@ -75,7 +77,7 @@ async fn of_everybody(
     hashtag: Option<String>,
     paging: &Paging,
 ) -> Result<Response> {
-    // Without federation, all posts are local.
+    // We do not federate, so there are no remote posts.
     if paging.params.flag("remote") {
         return Ok(nothing());
     }

@@ -21,7 +21,8 @@ pub(crate) struct DemoPost {
     pub(crate) likes: Vec<(Cursor, UserId)>,
 }
 
-/// Returns whether there are no users. Another node that starts now waits for this transaction.
+/// Takes the demo's lock, and returns whether there are no users yet. The lock makes another node
+/// that starts now wait until this transaction ends.
 pub(crate) async fn lock_if_empty(tx: &mut Tx) -> Result<bool> {
     tx.lock("demo").await?;
     tx.one(sql!("select not exists(select 1 from users)")).await
@@ -61,10 +62,12 @@ pub(crate) async fn insert_posts(tx: &mut Tx, posts: &[DemoPost]) -> Result<()> 
     tx.execute(sql!(insert, rows)).await.map(drop)
 }
 
-/// Derives the counts, the deliveries, and the timelines.
+/// Computes the rest of the demo's data from the inserted rows: the users' counts, each post's
+/// delivery, and the timelines.
 pub(crate) async fn derive_the_rest(tx: &mut Tx) -> Result<()> {
     for statement in [
-        // Without statistics, PostgreSQL takes the new tables for empty, and chooses plans that take hours.
+        // Update PostgreSQL's statistics first. Otherwise, it assumes that the new tables are
+        // empty, and chooses query plans that take hours.
         Sql::per_dialect("select 1", "analyze users, follows, posts, reactions"),
         sql!(
             "update users set

@@ -25,7 +25,7 @@ pub(crate) async fn insert(
     count(tx, follower, author, 1).await
 }
 
-/// Returns whether the follow exists.
+/// Sets `shows_boosts` on a follow if a value is given, and returns whether the follow exists.
 pub(crate) async fn update(
     tx: &mut Tx,
     follower: UserId,
@@ -42,7 +42,7 @@ pub(crate) async fn update(
     Ok(tx.execute(update).await? > 0)
 }
 
-/// Returns whether the follow existed.
+/// Deletes a follow, and returns whether it existed.
 pub(crate) async fn delete(tx: &mut Tx, follower: UserId, author: UserId) -> Result<bool> {
     let delete = "delete from follows where follower = :follower and followed = :author";
     let has_existed = tx.execute(sql!(delete, follower, author)).await? > 0;

@@ -15,7 +15,7 @@ use super::Result;
 use crate::media::{Media, MediaId};
 use crate::user::UserId;
 
-/// How long an upload waits for its post.
+/// How long an upload is kept if no post uses it.
 const LIFETIME: Duration = Duration::from_secs(24 * 3600);
 
 pub(crate) async fn insert(tx: &mut Tx, id: MediaId, owner: UserId, name: &str) -> Result<()> {
@@ -27,7 +27,8 @@ pub(crate) async fn set_size(tx: &mut Tx, id: MediaId, size: u64) -> Result<()> 
     tx.execute(sql!("update media set size = :size where id = :id", size, id)).await.map(drop)
 }
 
-/// Completes an upload, or changes its description. Returns whether it still waits for its post.
+/// Completes an upload, or changes its description. Returns `false` if the upload has been attached
+/// to a post or discarded in the meantime.
 pub(crate) async fn save(db: &Db, media: &Media) -> Result<bool> {
     let Media { id, content_type, description, .. } = media;
     let update = "update media set content_type = :content_type, description = :description
@@ -35,7 +36,7 @@ pub(crate) async fn save(db: &Db, media: &Media) -> Result<bool> {
     Ok(db.execute(sql!(update, content_type, description, id)).await? > 0)
 }
 
-/// Returns an upload of this owner that waits for its post.
+/// Returns one of the owner's finished uploads, unless a post already uses it.
 pub(crate) async fn waiting(db: &Db, id: MediaId, owner: UserId) -> Result<Option<Media>> {
     let select = "select * from media
                   where id = :id and owner = :owner and content_type is not null and expires is not null";
@@ -55,7 +56,8 @@ pub(crate) async fn named(db: &Db, name: &str) -> Result<Option<Media>> {
     db.optional(sql!(select, name)).await
 }
 
-/// Returns the owner, and the size that has counted against the owner's quota.
+/// Marks a file as discarded. Returns its owner, and the size that was charged to the owner's
+/// quota.
 pub(crate) async fn discard(tx: &mut Tx, id: MediaId) -> Result<Option<(UserId, u64)>> {
     let select = sql!("select owner, size from media where id = :id for update", id);
     let charge = tx.optional(select).await?;
@@ -65,7 +67,7 @@ pub(crate) async fn discard(tx: &mut Tx, id: MediaId) -> Result<Option<(UserId, 
     Ok(charge)
 }
 
-/// Returns the id and the name of a file that is discarded, or that has waited for its post for too long.
+/// Locks one file that is discarded or has expired without a post, and returns its id and name.
 pub(crate) async fn lock_expired(tx: &mut Tx) -> Result<Option<(MediaId, String)>> {
     let select =
         "select id, name from media where expires <= now_ms() limit 1 for update skip locked";

@@ -9,8 +9,9 @@ use crate::user::UserId;
 
 /// Stores a notification for each recipient except its sender.
 ///
-/// A recipient who already has one about the same thing gets no other, so liking or following again and again bothers
-/// nobody. A unique index ignores `null`, so "no post" is stored as 0.
+/// A recipient gets at most one notification for each sender, kind, and post, so nobody can pester
+/// them by liking or following repeatedly. A missing post is stored as 0, because the unique index
+/// would not treat two nulls as duplicates.
 pub(crate) async fn insert(
     tx: &mut Tx,
     notification: &Notification,

@@ -27,7 +27,7 @@ impl FromRow for Post {
     }
 }
 
-/// Converts a weight to a `bigint` with the same order.
+/// Converts a weight to a signed `bigint`, in a way that preserves the order of weights.
 pub(super) fn to_column(weight: DecayedWeight) -> i64 {
     (weight.to_bits() ^ (1 << 63)).cast_signed()
 }
@@ -130,7 +130,8 @@ pub(crate) async fn shown(db: &Db, id: PostId) -> Result<Option<PostId>> {
     db.optional(sql!("select coalesce(boost_of, id) from visible where id = :id", id)).await
 }
 
-/// Returns the nearest posts above a reply, the nearest first. A deleted post ends the chain.
+/// Returns up to `limit` ancestors of a reply, starting with its parent. A deleted post ends the
+/// chain.
 pub(crate) async fn ancestors(db: &Db, post: PostId, limit: u16) -> Result<Vec<PostId>> {
     let select = sql!(
         "with recursive above(id, parent, depth) as (
@@ -147,7 +148,8 @@ pub(crate) async fn ancestors(db: &Db, post: PostId, limit: u16) -> Result<Vec<P
 
 /// Returns replies below a post, each with its parent, the oldest first.
 ///
-/// If there are too many, the authors of the nearest 5,000 take turns, so that one of them cannot fill a thread.
+/// If there are more than `limit` replies, we pick them round robin by author from the first 5,000
+/// that the query finds, so that one author cannot fill a thread.
 pub(crate) async fn descendants(
     db: &Db,
     post: PostId,
@@ -171,13 +173,14 @@ pub(crate) async fn descendants(
     db.all(select).await
 }
 
-/// The conditions for a list of posts. By default, it has all of them.
+/// A filter for a list of posts. The default lets all posts through.
 #[derive(Default)]
 pub(crate) struct Filter {
     pub(crate) author: Option<UserId>,
     pub(crate) hashtag: Option<String>,
     pub(crate) only_media: bool,
-    /// Keeps replies to oneself, which continue a thread.
+    /// Whether to leave out replies to other users. Replies to oneself are kept, because they
+    /// continue a thread.
     pub(crate) exclude_replies: bool,
     pub(crate) exclude_boosts: bool,
 }

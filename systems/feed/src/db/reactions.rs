@@ -1,4 +1,5 @@
-//! Who has reacted to which post. `active` counts the reactions that were not undone.
+//! Who has reacted to which post. The `active` column counts a user's reactions of one kind that
+//! have not been undone.
 
 use common::db::{self, Db, Tx, sql};
 
@@ -8,7 +9,7 @@ use crate::post::{Post, PostId};
 use crate::reactions::Reaction;
 use crate::user::UserId;
 
-/// Returns whether this is the sender's first reaction of its kind to the post.
+/// Records a reaction, and returns whether it is the sender's first of this kind to the post.
 pub(crate) async fn add(
     tx: &mut Tx,
     id: Cursor,
@@ -30,7 +31,7 @@ pub(crate) async fn add(
     Ok(true)
 }
 
-/// Returns whether there was a reaction to undo.
+/// Undoes a reaction, and returns whether there was one to undo.
 pub(crate) async fn remove(
     tx: &mut Tx,
     sender: UserId,
@@ -87,7 +88,8 @@ pub(crate) async fn senders(
     db.all(page(sql!(select, post, kind), window)).await
 }
 
-/// Returns the authors of the newest 500 posts that a user has reacted to, each with the number of these reactions.
+/// Takes a user's reactions to the newest posts (up to 500), and returns how many of them went to
+/// each author.
 pub(crate) async fn favorite_authors(db: &Db, sender: UserId) -> Result<Vec<(UserId, u32)>> {
     let select = sql!(
         "select author, count(*) from (

@@ -11,7 +11,8 @@ pub(crate) async fn pull_from(db: &Db) -> Result<i64> {
     db.one(sql!("select pull_from from settings")).await
 }
 
-/// Moves the threshold for all nodes. Each older post keeps its own delivery, so no timeline changes.
+/// Sets the number of followers from which new posts are pulled, for all nodes. Existing posts keep
+/// the delivery that they were given, so no timeline changes.
 pub(crate) async fn set_pull_from(db: &Db, followers: u32) -> Result<()> {
     db.execute(sql!("update settings set pull_from = :followers", followers)).await.map(drop)
 }
@@ -31,7 +32,8 @@ pub(crate) async fn move_horizon(tx: &mut Tx, time: i64) -> Result<bool> {
     Ok(tx.execute(update).await? > 0)
 }
 
-/// Uses the clock of the database, so that a node with a wrong clock cannot use up the ids.
+/// Locks the id sequence, and returns the next id. The id is based on the database's clock, so that
+/// a node with a wrong clock cannot make the sequence jump far ahead.
 pub(crate) async fn next_id(tx: &mut Tx, epoch: Duration, ids_per_millisecond: i64) -> Result<i64> {
     let update = sql!(
         "update id_sequence set last_id = greatest(last_id + 1, (now_ms() - :epoch) * :ids_per_millisecond)

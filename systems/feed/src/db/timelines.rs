@@ -1,5 +1,5 @@
-//! Timelines. Once all jobs are done, a user's timeline has exactly the posts of the view `fanned_out` whose authors
-//! that user follows.
+//! The queries for timelines. Once all jobs are done, a user's timeline contains exactly those
+//! posts in the `fanned_out` view whose authors the user follows.
 
 use common::db::{self, Db, Sql, Tx, sql};
 use serde::Serialize;
@@ -9,15 +9,15 @@ use crate::ids::Window;
 use crate::post::{Delivery, PostId};
 use crate::user::UserId;
 
-/// The posts that a reader fetches from their authors.
+/// Which posts a reader pulls from their authors, instead of reading them from the timeline.
 #[derive(Clone, Copy)]
 pub(crate) enum Pull {
     NotPushed,
     Everything,
 }
 
-/// The query of [`merge`]. The direction and the condition cannot be parameters, because the choice of the indexes
-/// depends on them.
+/// Builds the SQL for [`merge`]. The direction and the condition are part of the text instead of
+/// parameters, because the database needs them to choose its indexes.
 macro_rules! merge {
     (order by id $direction:literal, pull where $condition:literal) => {
         concat!(
@@ -86,7 +86,8 @@ pub(crate) async fn pressure(
     max_jobs: i64,
     max_posts: i64,
 ) -> Result<Pressure> {
-    // Unlike `count(*)`, an offset stops reading at the limit.
+    // Test for the limits with `offset`, which stops reading at the limit, whereas `count(*)` would
+    // read all rows.
     let select = sql!(
         "select pull_from,
              (select 1 from jobs where queue = :queue and dead = 0 limit 1 offset :max_jobs)
@@ -102,7 +103,8 @@ pub(crate) async fn pressure(
     tx.one(select).await
 }
 
-/// The users that one transaction serves: those with ids above `after`, up to `last`.
+/// The range of users that one transaction processes: those with ids above `after`, up to and
+/// including `last`.
 #[derive(Clone, Copy)]
 pub(crate) struct Batch {
     pub(crate) after: UserId,
@@ -168,7 +170,8 @@ pub(crate) async fn add_author(tx: &mut Tx, reader: UserId, author: UserId) -> R
     tx.execute(insert).await.map(drop)
 }
 
-/// Looks up the author's posts, because searching a whole timeline for them would hold up other writes.
+/// Removes an author's posts from a reader's timeline. This starts from the author's posts, because
+/// scanning the whole timeline for them would hold up other writes.
 pub(crate) async fn remove_author(tx: &mut Tx, reader: UserId, author: UserId) -> Result<()> {
     let recent = sql!(
         "delete from timelines where reader = :reader and post in array(
@@ -181,7 +184,9 @@ pub(crate) async fn remove_author(tx: &mut Tx, reader: UserId, author: UserId) -
     );
     tx.execute(recent).await?;
 
-    // These rows only wait for `trim`. They come second, because the horizon may move meanwhile.
+    // `fanned_out` omits posts up to the horizon, so delete all of those, which `trim` would remove
+    // anyway. Do this second, or we could miss posts if the horizon moves between the two
+    // statements.
     let old =
         "delete from timelines where reader = :reader and post <= (select horizon from settings)";
     tx.execute(sql!(old, reader)).await.map(drop)
@@ -198,17 +203,18 @@ pub(crate) async fn end_retraction(tx: &mut Tx, post: PostId, author: UserId) ->
     tx.execute(sql!(delete, author, post)).await.map(drop)
 }
 
-/// Returns the owners of the next `size` timelines, and keeps other transactions from changing timelines. Reads
-/// continue.
+/// Locks all timelines against writes (but not reads), and returns the next batch of `size` users.
 pub(crate) async fn lock_next(tx: &mut Tx, after: UserId, size: i64) -> Result<Batch> {
-    // These timelines have too many authors to lock each of them.
+    // Lock the whole table, because a batch of timelines has too many authors to lock them one by
+    // one.
     tx.execute(Sql::per_dialect("select 1", "lock table timelines in exclusive mode")).await?;
 
     let last = "select id from users where id > :after order by id limit 1 offset :size - 1";
     Ok(Batch { after, last: tx.optional(sql!(last, after, size)).await? })
 }
 
-/// Removes the posts up to the horizon. With a list of readers instead of a range, it reads only the rows that it deletes.
+/// Removes the posts up to the horizon from a batch of timelines. The query lists the readers
+/// instead of using a range, so that the database reads only the rows that it deletes.
 pub(crate) async fn trim(tx: &mut Tx, readers: Batch) -> Result<()> {
     let (after, last) = readers.bounds();
     let delete = sql!(

@@ -45,7 +45,8 @@ pub(crate) async fn named(db: &Db, name: &str) -> Result<Option<UserId>> {
 
 /// Returns the users whose names begin with `prefix`.
 pub(crate) async fn search(db: &Db, prefix: &str, range: Range) -> Result<Vec<UserId>> {
-    // Unlike `like`, a range uses the index with any collation.
+    // Seek with `name >= :prefix` and filter afterward. Unlike `like`, this can use the index with
+    // any collation.
     let select = sql!(
         "select id from (
              select id, name from users where name >= :prefix order by name limit :limit offset :offset
@@ -95,7 +96,8 @@ pub(crate) async fn totals(db: &Db) -> Result<Totals> {
     db.one(sql!(select)).await
 }
 
-/// Returns each number of followers that occurs, with the number of users who have it.
+/// Returns a histogram of follower counts, as pairs of a count and the number of users who have
+/// that many followers.
 pub(crate) async fn audiences(db: &Db) -> Result<Vec<(i64, i64)>> {
     db.all(sql!("select followers, count(*) from users group by followers order by followers"))
         .await

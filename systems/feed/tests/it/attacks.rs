@@ -1,4 +1,4 @@
-//! Other users, other sites, and invalid input change nothing.
+//! Attacks by other users and other sites, and invalid input.
 
 use std::cell::Cell;
 
@@ -8,7 +8,7 @@ use testing::{Program, answer, eventually, ok};
 use crate::support::{EMPTY, HTTP, IMAGE, Site, User, id, ids};
 
 #[tokio::test]
-async fn nobody_acts_as_another_user() {
+async fn users_cannot_act_as_another_user() {
     let site = Site::start(EMPTY).await;
     let ada = site.user("ada").await;
     let bob = site.user("bob").await;
@@ -111,7 +111,7 @@ async fn an_error_names_the_field_or_the_limit() {
 }
 
 #[tokio::test]
-async fn text_never_becomes_markup() {
+async fn html_in_a_post_is_escaped() {
     let site = Site::start(EMPTY).await;
     let draft = json!({ "status": "<script>&\njavascript:x http://a/?b&c\"onclick=\"x #\"><b> @\"><b> #a\u{d4e}\"" });
     let post = ok(site.user("ada").await.draft(&draft)).await;
@@ -125,12 +125,13 @@ async fn text_never_becomes_markup() {
         html.starts_with(&format!("<p>&lt;script&gt;&amp;<br>javascript:x {link}{rest}")),
         "{html}"
     );
-    // This letter and the quote are one grapheme.
+    // U+0D4E forms one grapheme with the quote after it, but the quote must still be escaped
+    // instead of becoming part of the hashtag.
     assert!(html.ends_with("</a>\u{d4e}&quot;</p>"), "{html}");
 }
 
 #[tokio::test]
-async fn the_largest_posts_make_no_large_response_and_no_gap_in_a_list() {
+async fn huge_posts_keep_responses_bounded_and_leave_no_gaps_in_paging() {
     let site = Site::start(EMPTY).await;
     let ada = site.user("ada").await;
     let root = ada.post("root").await;
@@ -176,7 +177,7 @@ async fn one_author_cannot_fill_a_thread() {
 }
 
 #[tokio::test]
-async fn a_server_for_members_shows_nothing_to_others() {
+async fn members_only_rejects_anonymous_readers() {
     let site = Site::start(&["--no-demo", "--members-only"]).await;
     let ada = site.user("ada").await;
     let post = ada.post("secret").await;
@@ -204,20 +205,21 @@ async fn one_author_cannot_fill_the_timelines() {
     let last = bot.post("pulled").await;
     ada.follow(&bot).await;
 
+    // The bot has 1,001 posts, but only 1,000 are pushed, and Ada has to pull the last one.
     assert_eq!(site.sql("select count(*) from timelines").await, [1000]);
     assert_eq!(id(&ada.get("timelines/home").await[0]), last);
 }
 
 #[tokio::test]
-async fn a_flood_limits_only_its_author_and_all_nodes_count_together() {
+async fn the_rate_limit_is_per_user_and_shared_by_all_nodes() {
     let site = Site::start(&["--no-demo", "--limit", "1/day"]).await;
     let post = async |user: &User, node: &Program| {
         let request = HTTP.post(node.url("/api/v1/statuses?status=x"));
         request.bearer_auth(&user.token).send().await.unwrap()
     };
 
-    // On a busy machine, Redis may respond too late. A node then falls back to local counts for a while, so another
-    // user tries again.
+    // On a busy machine, Redis may respond too late, and a node then falls back to local counts for
+    // a while. So retry until the test passes, each time with a new user who has a full allowance.
     let attempts = Cell::new(0);
     eventually("the nodes count together", async || {
         let user = site.user(&format!("user{}", attempts.replace(attempts.get() + 1))).await;

@@ -27,7 +27,7 @@ async fn masto_js_and_megalodon_detect_the_server_and_work() {
 }
 
 #[tokio::test]
-async fn the_page_works_on_a_desktop_and_a_phone_and_runs_no_foreign_script() {
+async fn the_page_works_on_desktop_and_phone_and_runs_no_injected_script() {
     let demo: &[&str] = if is_long() { &[] } else { &["--users", "600", "--pull-from", "500"] };
     let site = Site::start(&[demo, &["--demo-password", "secret"]].concat()).await;
     client("feed-page.mjs", &[&site.nodes[0].url("")]);

@@ -8,7 +8,8 @@ use testing::ensure;
 
 use crate::support::{FEED, FILE_HEAD, FORM};
 
-/// Posts have no quota. The default rate limit allows a burst of 300, each of up to 16 KiB and with its indexes.
+/// The bytes of posts that one client can store during an attack. Posts have no quota, but the
+/// default rate limit allows a burst of 300, each with up to 16 KiB plus its index entries.
 const POSTS: u64 = 7_000_000;
 
 #[test]
@@ -27,7 +28,8 @@ impl System for Feed {
     fn describe(&self) -> Description {
         let mut description = Description::new(FEED, env!("CARGO_MANIFEST_DIR"), 7900)
             .env(accounts::ENV.0, accounts::ENV.1)
-            // An environment variable, so that the commands of the README also start quickly.
+            // Create a small demo. Setting this in the environment makes the README's commands
+            // start quickly, too.
             .env("DEMO_USERS", "100")
             .options(&["--quota", "5MB"])
             .readme_setup(&format!("cp '{}/web/avatar.png' cat.png", env!("CARGO_MANIFEST_DIR")))
@@ -42,7 +44,8 @@ impl System for Feed {
                 .depends_on(Dependency::Postgres, "db_up")
                 .depends_on(Dependency::Redis, "redis_available")
                 .depends_on(Dependency::Peer, "db_nodes");
-            // The S3 server takes long to start. Without it, the nodes share a directory beside their own.
+            // The S3 server is slow to start, so only the long run uses it. Otherwise, the nodes
+            // share a directory next to their data directories.
             description = if testing::is_long() {
                 description.depends_on(Dependency::S3, "objects_up")
             } else {
@@ -56,7 +59,7 @@ impl System for Feed {
 
     async fn sign_up(&self, client: &mut Client, role: Role) -> Result {
         accounts::sign_up(client, role).await?;
-        // The celebrity of the demo.
+        // User 3 is Stella, the demo's celebrity.
         client.set("star", "3");
 
         let upload = client.ok(upload("POST /api/v2/media")).await?;
@@ -106,7 +109,8 @@ fn upload(line: &str) -> Request {
     Request::new(line).header("content-type", FORM).body(form)
 }
 
-/// Describes a route whose path has one id, for which the example has a placeholder of its own.
+/// Describes a route from an example request, and derives the route's path by replacing the
+/// example's placeholder, such as `{post}`, with `{id}`.
 fn with_id(describe: fn(Request) -> Route, line: &str) -> Route {
     let path = line.split([' ', '?']).nth(1).unwrap_or_default();
     let path = ["{post}", "{star}", "{upload}"]
@@ -159,7 +163,7 @@ fn oauth_routes() -> Vec<Route> {
     vec![
         Route::public("GET /.well-known/oauth-authorization-server"),
         Route::public(Request::new("POST /api/v1/apps").json(&app)),
-        // Only the token of an app passes.
+        // This route only accepts an app's token, which the suite's request does not have.
         Route::public("GET /api/v1/apps/verify_credentials").status(401),
         Route::public("GET /oauth/authorize"),
         Route::public(&*format!("GET /oauth/question?{question}")),

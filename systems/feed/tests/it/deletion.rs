@@ -1,4 +1,4 @@
-//! A deleted post disappears from all nodes, and their caches learn of changes.
+//! Deleted posts disappear from all nodes, and changes invalidate the other nodes' caches.
 
 use std::time::Instant;
 
@@ -9,8 +9,8 @@ use tokio::sync::watch;
 
 use crate::support::{EMPTY, FEED, IMAGE, Site, User, id};
 
-/// The requirement allows 1 s, or 5 s while Redis is frozen. This demands more, and so needs no clock: the first request
-/// after the deletion must not show the post.
+/// The requirement allows a delay of 1 s, or 5 s while Redis is frozen. This test is stricter, so
+/// that it needs no clock: the very first request after the deletion must not show the post.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_deleted_post_is_gone_on_all_nodes_immediately_even_while_redis_is_frozen() {
     let Some((site, is_frozen)) = two_nodes().await else { return };
@@ -61,7 +61,8 @@ async fn a_deleted_post_is_gone_on_all_nodes_immediately_even_while_redis_is_fro
     }
 }
 
-/// `until` times out before the TTL of the caches ends, so only an invalidation can pass.
+/// `until` times out before the caches' TTL expires, so this test cannot pass just because the
+/// stale entries have expired.
 #[tokio::test(flavor = "multi_thread")]
 async fn other_nodes_learn_of_new_counts_even_while_redis_is_frozen() {
     let Some((site, is_frozen)) = two_nodes().await else { return };

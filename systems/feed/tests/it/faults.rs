@@ -11,7 +11,8 @@ async fn after_a_crash_during_a_fan_out_each_follower_has_the_post_once() {
     let mut site = Site::start(EMPTY).await;
     let star = site.user("star").await;
     let fan = site.user("fan").await;
-    // The fan has the largest id, and is served last.
+    // Add 4,999 fake followers with small ids. The real fan has the largest id, so the fan-out
+    // reaches them last.
     fan.follow(&star).await;
     let numbers = "with recursive numbers(n) as (select 1 union all select n + 1 from numbers where n < 4999)";
     site.sql(&format!(
@@ -93,7 +94,7 @@ async fn a_clock_that_jumps_by_a_year_neither_loses_nor_reorders_posts() {
 }
 
 #[tokio::test]
-async fn a_node_with_a_wrong_clock_keeps_the_order_of_all_nodes() {
+async fn posts_stay_in_order_when_one_node_has_a_wrong_clock() {
     if std::env::var_os("TEST_STORE").is_none() {
         return testing::skip("several nodes need TEST_STORE");
     }
@@ -113,7 +114,7 @@ async fn a_node_with_a_wrong_clock_keeps_the_order_of_all_nodes() {
 }
 
 #[tokio::test]
-async fn a_full_disk_refuses_changes_and_serves_feeds() {
+async fn with_a_full_disk_writes_fail_but_feeds_are_still_served() {
     let options = ["--no-demo", "--service-token", "bot=0123456789abcdef"];
     let Some((node, disk)) = SmallDisk::start(FEED, &Data::local(), &options) else { return };
     let nodes = [node];

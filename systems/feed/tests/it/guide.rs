@@ -19,7 +19,8 @@ enum Body {
 }
 
 impl Body {
-    /// Creates a request. A name that ends with `[]` is an array.
+    /// Builds a POST request with this kind of body. A field whose name ends with `[]` is sent as
+    /// an array.
     fn post(self, sender: &User, path: &str, fields: &[(&str, &str)]) -> RequestBuilder {
         let request = sender.request("POST", path);
         match self {
@@ -52,7 +53,7 @@ fn string(value: &Value) -> &str {
 }
 
 #[tokio::test]
-async fn the_guide_works_with_each_kind_of_body() {
+async fn mastodons_client_guide_works_with_form_json_and_multipart_bodies() {
     let site = Site::start(EMPTY).await;
     let guest = site.anonymous();
     let ada = site.user("ada").await;
@@ -183,7 +184,7 @@ async fn read_public_data(guest: &User, author: &User, post: i64) {
 }
 
 #[tokio::test]
-async fn each_answer_of_the_api_has_cors_headers_and_other_routes_have_none() {
+async fn api_responses_have_cors_headers_and_other_routes_do_not() {
     let site = Site::start(EMPTY).await;
     let ada = site.user("ada").await;
     let guest = site.anonymous();
@@ -220,7 +221,8 @@ async fn each_answer_of_the_api_has_cors_headers_and_other_routes_have_none() {
     }
     assert_eq!(from_afar(ada.draft(&json!({ "status": "hello" }))).await.status(), 200);
 
-    // The server rejects this one before it reaches a route.
+    // A request over the client rate limit is rejected before it reaches a route, but its response
+    // needs CORS headers, too.
     let options = ["--no-demo", "--client-rate", "1/day"];
     let data = Data::local().with_client_limits();
     let limited = Site::of(vec![Program::start(FEED, &data, &options)], data).await;

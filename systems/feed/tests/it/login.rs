@@ -7,7 +7,7 @@ use testing::{answer, ok};
 
 use crate::support::{EMPTY, HTTP, Site, User};
 
-/// Returns `client_id`, `client_secret`, and `redirect_uri`.
+/// Registers an app, and returns its JSON with `client_id`, `client_secret`, and `redirect_uri`.
 async fn register(site: &Site) -> Value {
     let app =
         json!({ "client_name": "test", "redirect_uris": "app://back", "scopes": "read write" });
@@ -27,12 +27,13 @@ fn encoded(scopes: &str) -> String {
 }
 
 #[tokio::test]
-async fn each_scope_opens_only_its_own_routes() {
+async fn each_scope_grants_access_only_to_its_own_routes() {
     let site = Site::start(EMPTY).await;
     let bob = site.user("bob").await;
     let app = register(&site).await;
 
-    // Without a scope, each gets 403. With it, a request is valid or names something that does not exist.
+    // Each request gets 403 without its scope. With the scope, it gets 200, or 404 because id 7
+    // does not exist.
     let routes = [
         ("read:accounts", "GET accounts/7"),
         ("read:favourites", "GET favourites"),
@@ -93,12 +94,12 @@ async fn a_token_needs_the_password_and_has_only_its_scope() {
 }
 
 #[tokio::test]
-async fn a_code_works_once_and_only_for_its_app() {
+async fn an_authorization_code_works_once_and_only_for_its_app() {
     let site = Site::start(EMPTY).await;
     let bob = site.user("bob").await;
     let app = register(&site).await;
 
-    // The example of RFC 7636.
+    // The verifier and the challenge are the example values from RFC 7636.
     let verifier = "dBjftJeZ4CVP-mB92K27uhbUJU1p1r_wW1gFWFOEjXk";
     let path = "/oauth/authorize?response_type=code&state=7&code_challenge_method=S256\
                 &code_challenge=E9Melhoa2OwvFrEMTJguCHaoeK1t8URWbuGJSstw-cM";

@@ -13,7 +13,7 @@ fn url(post: &Value) -> &str {
 }
 
 #[tokio::test]
-async fn the_content_decides_the_type_and_videos_can_seek() {
+async fn the_type_is_detected_from_the_content_and_ranges_are_served() {
     let site = Site::start(EMPTY).await;
     let ada = site.user("ada").await;
     for file in ["<svg onload='alert(1)'/>", "<html><script>alert(1)</script>", ""] {
@@ -78,7 +78,8 @@ async fn connect(site: &Site) -> TcpStream {
     TcpStream::connect(&site.nodes[0].url("")["http://".len()..]).await.unwrap()
 }
 
-/// Sends bytes, and returns the status of the response, which may arrive earlier.
+/// Sends bytes, and returns the response's status. The response may arrive before all bytes have
+/// been sent.
 async fn status_after(socket: &mut TcpStream, bytes: &[u8]) -> u16 {
     let (mut response, mut request) = socket.split();
     let mut line = [0; 12];
@@ -125,7 +126,7 @@ async fn a_form_that_never_reaches_its_file_is_refused_early() {
 }
 
 #[tokio::test]
-async fn a_large_field_that_we_ignore_does_not_spoil_an_upload() {
+async fn an_upload_succeeds_despite_a_large_ignored_field() {
     let site = Site::start(EMPTY).await;
     let bob = site.user("bob").await;
     let thumbnail = FILE_HEAD.replace("name=\"file\"", "name=\"thumbnail\"") + &"x".repeat(3 << 20);
@@ -140,7 +141,8 @@ async fn clients_that_never_read_block_nobody() {
     site.nodes.truncate(1);
     let ada = site.user("ada").await;
 
-    // More bytes than a socket buffers, and more clients than connections to the database.
+    // Use a file that is too large for a socket's buffers, and more stalled clients than there are
+    // database connections.
     let file = [VIDEO, &vec![0; 12 << 20]].concat();
     let post = ada.post_file(&file).await;
     let request = format!("GET {} HTTP/1.1\r\nhost: a\r\n\r\n", url(&post));

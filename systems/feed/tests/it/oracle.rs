@@ -1,4 +1,4 @@
-//! Feeds equal those of a naive model, whatever is pushed or pulled.
+//! Compares feeds with those of a naive model, which must match whether posts are pushed or pulled.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -10,12 +10,13 @@ use testing::{Program, answer, is_long, ok, until};
 
 use crate::support::{EMPTY, FEED, Site, User, id, ids};
 
-/// The acknowledged changes.
+/// A naive model of the changes that the server has acknowledged.
 #[derive(Default)]
 struct Model {
-    /// The author of each post, and the post that it shows.
+    /// For each post, its author and the post that it shows, which is the post itself unless it is
+    /// a boost.
     posts: BTreeMap<i64, (i64, i64)>,
-    /// Whether each follow shows boosts.
+    /// For each `(follower, author)` pair, whether the follow shows boosts.
     follows: BTreeMap<(i64, i64), bool>,
 }
 
@@ -30,7 +31,8 @@ impl Model {
     }
 }
 
-/// A user changes only their own posts and follows, so the order among users does not matter for the model.
+/// Makes one random change as `me`, and applies it to the model. Users change only their own posts
+/// and follows, so it does not matter to the model how their requests interleave.
 async fn act(me: &User, users: &[User], model: &RefCell<Model>, random: &mut Rng) {
     let other = random.choice(users).unwrap();
     let posts: Vec<_> =
@@ -75,7 +77,7 @@ async fn timelines(site: &Site) -> [Vec<i64>; 2] {
 }
 
 #[tokio::test]
-async fn random_changes_give_the_feeds_of_the_model_and_so_does_a_rebuild() {
+async fn feeds_match_the_model_after_random_changes_and_after_a_rebuild() {
     let seed = testing::seed();
     println!("seed {seed}");
 
@@ -90,9 +92,10 @@ async fn random_changes_give_the_feeds_of_the_model_and_so_does_a_rebuild() {
         }
     };
 
-    // Users have about three followers, so they often cross the thresholds 3 and 4.
-    for line in [3, 0, 4, 100] {
-        users[0].set(json!({ "pull_from": line })).await;
+    // Users have about three followers, so with thresholds of 3 and 4, they often switch between
+    // push and pull.
+    for threshold in [3, 0, 4, 100] {
+        users[0].set(json!({ "pull_from": threshold })).await;
         let actors = users.iter().map(|me| (me, random.fork())).map(async |(me, mut random)| {
             for _ in 0..if is_long() { 25 } else { 8 } {
                 act(me, &users, &model, &mut random).await;
@@ -115,7 +118,7 @@ async fn random_changes_give_the_feeds_of_the_model_and_so_does_a_rebuild() {
     site.sql("update timelines set post = -post").await;
     assert_ne!(timelines(&site).await, before);
 
-    // Without Redis, a second node refuses to start.
+    // Stop the nodes during the rebuild, because without Redis, a second node refuses to start.
     site.nodes.iter_mut().for_each(Program::kill);
     Program::start(FEED, &site.data, &["--no-demo", "--rebuild"]).stop();
     site.nodes.iter_mut().for_each(Program::restart);
@@ -177,7 +180,7 @@ async fn paging_during_new_posts_neither_skips_nor_repeats_one() {
 }
 
 #[tokio::test]
-async fn old_posts_leave_the_timelines_but_not_the_feed() {
+async fn old_posts_are_trimmed_from_timelines_but_stay_in_the_feed() {
     let mut site = Site::start(EMPTY).await;
     let ada = site.user("ada").await;
     let bob = site.user("bob").await;

@@ -1,13 +1,13 @@
 //! Each parameter that Mastodon documents for our routes is honored, rejected, or named in the README as ignored.
 //!
-//! Those of OAuth that we honor are in `guide` and `login`.
+//! The OAuth parameters that we honor are tested in `guide` and `login`.
 
 use serde_json::{Value, json};
 use testing::{answer, ok};
 
 use crate::support::{EMPTY, IMAGE, Site, User, id, ids};
 
-/// A request, and parameters each of which must change its response.
+/// Pairs of a request and a list of parameters, each of which must change the response.
 const HONORED: [(&str, &str); 14] = [
     ("GET timelines/public", "remote=1 only_media=1"),
     ("GET timelines/tag/cats", "remote=1 only_media=1"),
@@ -34,7 +34,7 @@ const HONORED: [(&str, &str); 14] = [
     ),
 ];
 
-/// A request, and parameters each of which must get a 422 that names it.
+/// Pairs of a request and a list of parameters, each of which must get a 422 error that names it.
 const REJECTED: [(&str, &str); 4] = [
     (
         "POST statuses?status=x",
@@ -46,7 +46,7 @@ const REJECTED: [(&str, &str); 4] = [
     ("GET timelines/tag/cats", "any[]=dogs all[]=dogs none[]=dogs"),
 ];
 
-/// A route, and parameters that the README must name as ignored.
+/// Pairs of a route and a list of parameters that the README must name as ignored.
 const IGNORED: [(&str, &str); 11] = [
     ("/oauth/authorize", "force_login lang"),
     ("/oauth/revoke", "client_id client_secret"),
@@ -63,9 +63,10 @@ const IGNORED: [(&str, &str); 11] = [
 
 #[tokio::test]
 async fn each_parameter_is_honored_or_rejected() {
-    // A ranking that times out falls back to chronological order, so two equal requests would differ.
+    // Use a long ranking timeout. After a timeout, the feed falls back to chronological order, so
+    // two identical requests could get different responses.
     let mut site = Site::start(&[EMPTY, &["--ranking-timeout", "25s"]].concat()).await;
-    // Each node has different URLs in its responses.
+    // Use only one node, because responses contain URLs that differ between nodes.
     site.nodes.truncate(1);
     let ada = site.user("ada").await;
     let bob = site.user("bob").await;
@@ -104,14 +105,15 @@ async fn each_parameter_is_honored_or_rejected() {
     };
 
     for (line, parameters) in HONORED {
-        // Without this, any parameter would seem to change the response.
-        let usual = essence(send(line, "").await.1);
-        assert_eq!(essence(send(line, "unknown=1").await.1), usual, "{line}");
+        // First check that an unknown parameter changes nothing. If responses always differed,
+        // every parameter would seem to be honored.
+        let usual = comparable(send(line, "").await.1);
+        assert_eq!(comparable(send(line, "unknown=1").await.1), usual, "{line}");
 
         for parameter in parameters.split(' ') {
             let (status, changed) = send(line, parameter).await;
             assert_eq!(status, 200, "`{line}` with {parameter}: {changed}");
-            assert_ne!(essence(changed), usual, "`{line}` ignores {parameter}");
+            assert_ne!(comparable(changed), usual, "`{line}` ignores {parameter}");
         }
     }
 
@@ -127,8 +129,9 @@ async fn each_parameter_is_honored_or_rejected() {
     }
 }
 
-/// Returns the ids of a list, or else an entity without the fields that differ in each response.
-fn essence(mut answer: Value) -> Value {
+/// Reduces a response to what can be compared: the ids of a list, or an entity without the fields
+/// that differ in each response.
+fn comparable(mut answer: Value) -> Value {
     if answer.is_array() {
         return ids(&answer).into();
     }
@@ -166,7 +169,8 @@ async fn each_list_has_the_newest_event_first_and_honors_the_cursors() {
         posts.push(ada.post("#cats").await);
     }
 
-    // In a different order than that of the ids.
+    // Follow and like in a shuffled order, so that sorting by user or post id would give the wrong
+    // result.
     for index in [2, 0, 3, 1] {
         fans[index].follow(&ada).await;
         ada.follow(&fans[index]).await;
@@ -199,7 +203,7 @@ async fn each_list_has_the_newest_event_first_and_honors_the_cursors() {
 }
 
 async fn check_list(reader: &User, path: &str, expected: [i64; 4]) {
-    // Returns the items, and the cursor of the oldest one.
+    // Fetches a page, and returns its items and the cursor of its oldest item.
     let page = async |query: &str| {
         let response = reader.request("GET", &format!("{path}&{query}")).send().await.unwrap();
         let link = response.headers()["link"].to_str().unwrap().to_owned();

@@ -42,7 +42,7 @@ async fn polling_with_min_id_misses_nothing_and_repeats_nothing() {
     let polling = join_all(lists.iter().map(|list| poll(&ada, list, &is_writing)));
     let ((), polled) = tokio::join!(writing, polling);
 
-    // Each step notifies once, and so does each follow.
+    // Each fan causes one notification per step, plus one for following Ada.
     assert_eq!(polled[0].len(), fans.len() * (steps + 1));
     for (list, mut seen) in lists.iter().zip(polled) {
         seen.reverse();
@@ -50,7 +50,8 @@ async fn polling_with_min_id_misses_nothing_and_repeats_nothing() {
     }
 }
 
-/// Mixes transactions of different lengths that wait for different locks, so that they overtake each other.
+/// Makes a fan follow Ada, and do one random action for each of her posts. The actions differ in
+/// length and wait for different locks, so their transactions overtake each other.
 async fn write(fan: &User, ada: &User, posts: &[i64], mut random: Rng) {
     let follows_at = random.usize(..posts.len());
     let mut posts: Vec<_> = posts.iter().copied().enumerate().collect();
@@ -61,7 +62,7 @@ async fn write(fan: &User, ada: &User, posts: &[i64], mut random: Rng) {
             send(fan, &format!("accounts/{}/follow", ada.id), post).await;
         }
 
-        // All like the first post, so that its list grows.
+        // Every fan likes the first post, so that its `favourited_by` list grows.
         let path = match if index == 0 { 0 } else { random.u8(..4) } {
             0 => format!("statuses/{post}/favourite"),
             1 => format!("statuses/{post}/reblog"),
@@ -82,7 +83,8 @@ async fn send(fan: &User, path: &str, key: i64) {
     .await;
 }
 
-/// Follows `rel="prev"` until the writers have ended. Returns what it has seen, the oldest first.
+/// Polls a list by following its `rel="prev"` links until the writers are done. Returns the ids
+/// that it has seen, oldest first.
 async fn poll(reader: &User, list: &str, is_writing: &Cell<bool>) -> Vec<i64> {
     let mut url =
         reader.request("GET", &format!("{list}&min_id=0")).build().unwrap().url().to_string();

@@ -33,14 +33,14 @@ async fn reactions_count_once_and_can_be_taken_back() {
     let status = bob.react(post, "unfavourite").await;
     assert_eq!(json!(fields.map(|name| &status[name])), json!([0, 0, 0, false, false]));
 
-    // Neither a repeated reaction nor that of the author raises the post.
+    // Neither liking the post again nor the author's own like adds to its ranking weight.
     let weight = site.sql("select weight from posts").await;
     join_all([&ada, &bob].map(|user| user.react(post, "favourite"))).await;
     assert_eq!(site.sql("select weight from posts").await, weight);
 }
 
 #[tokio::test]
-async fn each_reply_follows_its_parent_and_mentions_notify() {
+async fn threads_are_sorted_depth_first_and_mentions_notify() {
     let site = Site::start(EMPTY).await;
     let ada = site.user("ada").await;
     let bob = site.user("bob").await;
@@ -64,7 +64,7 @@ async fn each_reply_follows_its_parent_and_mentions_notify() {
 }
 
 #[tokio::test]
-async fn a_repeated_request_posts_once_and_keys_belong_to_users() {
+async fn a_retried_request_posts_once_and_idempotency_keys_are_per_user() {
     let site = Site::start(EMPTY).await;
     let ada = site.user("ada").await;
     let bob = site.user("bob").await;
@@ -99,7 +99,7 @@ async fn a_repeated_reply_succeeds_after_its_parent_was_deleted() {
 }
 
 #[tokio::test]
-async fn mentions_and_hashtags_are_links_and_the_length_is_that_of_clients() {
+async fn mentions_and_hashtags_become_links_and_length_is_counted_as_in_clients() {
     let site = Site::start(EMPTY).await;
     let ada = site.user("ada").await;
     let post = async |text: String| answer(ada.draft(&json!({ "status": text }))).await;

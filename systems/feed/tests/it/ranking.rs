@@ -1,4 +1,4 @@
-//! Each signal changes the order, and the feed does not depend on the ranking.
+//! Each ranking signal affects the order, and the feed still works when the ranking does not.
 
 use futures_util::future::join_all;
 use serde_json::json;
@@ -15,14 +15,15 @@ async fn top(reader: &User) -> (String, Vec<i64>) {
 }
 
 #[tokio::test]
-async fn age_reactions_relationship_kind_and_diversity_decide() {
+async fn posts_are_ranked_by_age_reactions_relationship_kind_and_diversity() {
     let mut site = Site::start(&[EMPTY, &["--ranking-timeout", "25s"]].concat()).await;
     let reader = site.user("ada").await;
     let authors =
         join_all(["a", "b", "c", "d", "e", "f", "g", "h"].map(|name| site.user(name))).await;
     join_all(authors.iter().map(|author| reader.follow(author))).await;
 
-    // Each signal must win against chronological order, in which later posts come first.
+    // Create the posts roughly from best to worst. Chronological order is then nearly the reverse
+    // of the expected one, so each signal has to overcome it.
     let liked = authors[0].post("liked by many").await;
     join_all(authors.iter().map(|fan| fan.react(liked, "favourite"))).await;
     let of_friend = id(&authors[1].post_file(IMAGE).await);
@@ -50,14 +51,14 @@ async fn age_reactions_relationship_kind_and_diversity_decide() {
 }
 
 #[tokio::test]
-async fn the_feed_is_in_plain_order_if_the_ranking_fails_or_hangs() {
+async fn the_feed_is_chronological_if_the_ranking_fails_or_hangs() {
     let site = Site::start(EMPTY).await;
     let ada = site.user("ada").await;
     let video = id(&ada.post_file(VIDEO).await);
     let text = ada.post("text").await;
     for fault in ["fails", "hangs"] {
         ada.set(json!({ "ranking": fault })).await;
-        // More readers than the ranking has capacity for.
+        // Send 80 requests at once, which is more than one node's bulkhead can run or queue.
         for answer in join_all((0..80).map(|_| top(&ada))).await {
             assert_eq!(answer, ("plain".to_owned(), vec![text, video]));
         }
@@ -69,6 +70,7 @@ async fn the_feed_is_in_plain_order_if_the_ranking_fails_or_hangs() {
         let count = metrics.lines().find_map(|line| line.strip_prefix("ranking_fallbacks_total "));
         fallbacks += count.unwrap().parse::<u32>().unwrap();
     }
+    // All 80 requests have fallen back, for each of the two faults.
     assert_eq!(fallbacks, 160);
 
     ada.set(json!({ "ranking": "works" })).await;

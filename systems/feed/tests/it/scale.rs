@@ -15,7 +15,7 @@ use crate::support::{Site, User};
 struct Bench {
     site: Site,
     operator: User,
-    /// Keeps its connections, as apps do.
+    /// An HTTP client that reuses its connections, as apps do.
     client: Client,
     names: Vec<String>,
     time: Duration,
@@ -32,14 +32,15 @@ impl Bench {
         Self { site, operator, client: Client::new(), names, time: Duration::from_secs(8) }
     }
 
-    /// Creates a request of a random user.
+    /// Builds a request on behalf of a random user.
     fn request(&self, method: &str, path: &str) -> RequestBuilder {
         let request = self.operator.request(method, path).build().unwrap();
         let request = RequestBuilder::from_parts(self.client.clone(), request);
         request.header("act-for", fastrand::choice(&self.names).unwrap())
     }
 
-    /// Reads at a fixed rate. Times count from the planned start, so a stall cannot hide (coordinated omission).
+    /// Reads feeds at a fixed rate, and prints their latency. We measure from each request's
+    /// planned start, so that a stall shows up in the results (coordinated omission).
     async fn read(&self, title: &str, path: &str, rate: u32) {
         let cpu = || self.site.nodes.iter().map(Program::cpu).sum::<Duration>();
         let start = Instant::now();
@@ -73,7 +74,7 @@ impl Bench {
         );
     }
 
-    /// Posts again and again, and counts until the last timeline is written.
+    /// Posts repeatedly, waits for each fan-out to finish, and prints the throughput.
     async fn write(&self, title: &str, post: impl AsyncFn()) {
         let count =
             async |table| self.site.sql(&format!("select count(*) from {table}")).await[0] as f64;
@@ -98,7 +99,7 @@ impl Bench {
         );
     }
 
-    /// Sends requests on some connections, each as soon as the last one has ended.
+    /// Keeps `connections` requests in flight, and prints how many succeed per second.
     async fn saturate(
         &self,
         title: &str,
@@ -119,7 +120,8 @@ impl Bench {
     }
 }
 
-/// All of these writes take an id from the same row. The posts are pulled, so no fan-out competes with them.
+/// Measures the write throughput, which is limited because all writes take an id from the same row.
+/// The posts are pulled, so no fan-out competes with the writes.
 #[tokio::test]
 async fn changes_per_second() {
     if !is_long() {
@@ -164,7 +166,8 @@ async fn feeds_arrive_while_posts_are_pushed() {
         })
         .await;
 
-    // None of these posts matches the filter, so each request reads all of them.
+    // Give a bot 100,000 replies, and list its posts with `exclude_replies`. No post matches, so
+    // each request has to read all of them.
     let bot = bench.site.user("bot").await;
     let replies = format!(
         "with recursive numbers(n) as (select 1 union all select n + 1 from numbers where n < 100000)
@@ -179,7 +182,8 @@ async fn feeds_arrive_while_posts_are_pushed() {
         bench.read("feeds during these searches", "timelines/home", rate / 4),
     );
 
-    // After two weeks without a post, each page is pulled from all authors.
+    // Move the horizon past all posts, as if nobody had posted for two weeks, so that each page is
+    // pulled from all authors.
     bench.site.sql("update settings set horizon = (select max(id) from posts)").await;
     bench.read("feeds from before the horizon", "timelines/home", rate).await;
 

@@ -15,7 +15,8 @@ pub(crate) const IMAGE: &[u8] = include_bytes!("../../web/avatar.png");
 pub(crate) const VIDEO: &[u8] = b"\0\0\0\x18ftypisom and so on";
 pub(crate) const EMPTY: &[&str] = &["--no-demo", "--limit", "100000/s"];
 
-/// Keeps no connections, because each test has its own runtime, and tests kill nodes.
+/// An HTTP client that does not reuse connections, because each test has its own runtime, and tests
+/// kill nodes.
 pub(crate) static HTTP: LazyLock<Client> =
     LazyLock::new(|| Client::builder().pool_max_idle_per_host(0).no_proxy().build().unwrap());
 
@@ -42,7 +43,7 @@ impl Site {
         Self { nodes, data, objects, accounts, db }
     }
 
-    /// Creates the account if necessary. `ada` is an operator.
+    /// Signs in as a user, and creates the account if necessary. `ada` is an operator.
     pub(crate) async fn user(&self, name: &str) -> User {
         if self.accounts.role(name).await.unwrap().is_none() {
             let role = if name == "ada" { Role::Operator } else { Role::User };
@@ -62,11 +63,13 @@ impl Site {
 
     /// Runs a statement, and returns its first column.
     pub(crate) async fn sql(&self, text: &str) -> Vec<i64> {
-        // A statement must be a constant, so that input cannot get into it. Tests have no such input.
+        // `Sql::new` takes only a `'static` string to prevent SQL injection. Tests have no
+        // untrusted input, so leak the text.
         self.db.all(Sql::new(text.to_owned().leak())).await.unwrap()
     }
 
-    /// Waits until the jobs are done. After a crash, their leases must end first.
+    /// Waits until all jobs are done. After a crash, that includes waiting for the leases of
+    /// interrupted jobs to expire.
     pub(crate) async fn settle(&self) {
         eventually("all jobs end", async || self.sql("select count(*) from jobs").await == [0])
             .await;
@@ -78,7 +81,7 @@ impl Site {
     }
 }
 
-/// Sends each request to a random node.
+/// A user of the API, who sends each request to a random node.
 #[derive(Clone)]
 pub(crate) struct User {
     pub(crate) id: i64,
@@ -92,7 +95,7 @@ impl User {
         Self { id: id(&user.get("accounts/verify_credentials").await), ..user }
     }
 
-    /// A path without a slash at its start is below `/api/v1/`.
+    /// Builds a request. A path without a leading slash is relative to `/api/v1/`.
     pub(crate) fn request(&self, method: &str, path: &str) -> RequestBuilder {
         let node = fastrand::choice(&self.urls).unwrap();
         let api = if path.starts_with('/') { "" } else { "/api/v1/" };
@@ -170,7 +173,7 @@ impl User {
 
 pub(crate) const FORM: &str = "multipart/form-data; boundary=cut";
 
-/// Declares each file as an image.
+/// The multipart header of a file, which declares it as a PNG image whatever its content is.
 pub(crate) const FILE_HEAD: &str = "--cut\r\ncontent-disposition: form-data; name=\"file\"; \
                                     filename=\"a.png\"\r\ncontent-type: image/png\r\n\r\n";
 

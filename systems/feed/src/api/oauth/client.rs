@@ -1,7 +1,8 @@
 //! The registration of an app, which OAuth calls a client.
 //!
-//! Everybody may register apps, so a table of them would grow without limit. Instead, the `client_id` contains the
-//! registration. A changed id is just another app, and codes and tokens work only with the id for which they were issued.
+//! Anybody can register an app, so a table of apps would grow without limit. Instead, we encode the
+//! whole registration in the `client_id`. Tampering with an id only produces a different app, and
+//! codes and tokens work only with the id for which they were issued.
 
 use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE_NO_PAD, Engine};
 use http::HeaderMap;
@@ -19,7 +20,7 @@ use crate::error::{FeedError, Result};
 const UNKNOWN: FeedError =
     FeedError::oauth("invalid_client", "`client_id` or `client_secret` is wrong.");
 
-/// Tokens contain the id, and must fit into a header.
+/// The maximum length of a `client_id`. Tokens contain the id, and have to fit into a header.
 const MAX_ID_BYTES: usize = 4000;
 
 #[derive(Serialize, Deserialize)]
@@ -28,7 +29,8 @@ pub(super) struct Client {
     website: Option<String>,
     redirect_uris: Vec<String>,
     scopes: Scopes,
-    /// The hash of the secret's hash. The inner hash is the secret of [the app's own token](super::Token).
+    /// The client secret, hashed twice. Hashing it once gives the secret of [the app's own
+    /// token](super::Token), so this field can verify both.
     pub(super) verifier: String,
 }
 
@@ -61,7 +63,7 @@ impl Client {
         Ok(client)
     }
 
-    /// Returns the app that a request names.
+    /// Returns the app that the request's `client_id` identifies, without authenticating it.
     pub(super) fn named(params: &Params) -> Result<Self> {
         params.get("client_id").and_then(Self::from_id).ok_or(UNKNOWN)
     }
@@ -87,7 +89,8 @@ impl Client {
         encode(self)
     }
 
-    /// Returns the `redirect_uri` of a request. Checks it again, because the id may be forged.
+    /// Returns the request's `redirect_uri` if the app has registered it. The URI's scheme is
+    /// checked again here, because a forged `client_id` never went through `register`.
     pub(super) fn redirect(&self, params: &Params) -> Result<Url> {
         let known = self.redirect_uris.iter().find(|uri| params.get("redirect_uri") == Some(uri));
         let description = "The app has not registered this `redirect_uri`.";
@@ -102,7 +105,7 @@ impl Client {
         requested.filter(is_registered).ok_or(FeedError::oauth("invalid_scope", description))
     }
 
-    /// Returns Mastodon's entity `Application`.
+    /// Returns the app as Mastodon's `Application` entity.
     pub(super) fn entity(&self) -> Value {
         json!({
             "id": self.verifier,
@@ -116,7 +119,8 @@ impl Client {
     }
 }
 
-/// Apps have schemes of their own, so this function rejects only the schemes that browsers run themselves.
+/// Parses a redirect URI, and rejects the schemes that browsers handle themselves, such as
+/// `javascript`. An allowlist would not work, because native apps use custom schemes.
 fn safe_url(uri: &str) -> Option<Url> {
     let refused = ["javascript", "vbscript", "data", "blob", "file", "filesystem", "about"];
     Url::parse(uri).ok().filter(|url| !refused.contains(&url.scheme()))

@@ -4,17 +4,19 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// The parts before a colon. We have no routes for `push` and `admin`, but clients ask for them by default.
+/// The top-level scopes, such as the `read` in `read:statuses`. We accept `push` and `admin`
+/// although no route uses them, because clients ask for them by default.
 pub(super) const FAMILIES: [&str; 6] = ["read", "write", "follow", "profile", "push", "admin"];
 
 const MAX_BYTES: usize = 1000;
 
-/// Scopes that are separated by spaces.
+/// A space-separated list of scopes.
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct Scopes(String);
 
 impl Scopes {
-    /// Returns `None` if a scope is unknown. The default is `read`.
+    /// Parses a list of scopes, which defaults to `read` if it is empty. Returns `None` if a scope
+    /// is invalid.
     pub(super) fn parse<'a>(values: impl Iterator<Item = &'a str>) -> Option<Self> {
         let scopes: Vec<_> = values.flat_map(str::split_whitespace).collect();
         if scopes.is_empty() {

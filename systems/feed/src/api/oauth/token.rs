@@ -1,6 +1,7 @@
 //! The access token of an app: `CLIENT_ID.SCOPES.SECRET`.
 //!
-//! The secret works only together with the first two parts, so a request needs no table to find its app and its scopes.
+//! The secret is valid only together with the first two parts. We can therefore read the app and
+//! the scopes from the token itself, instead of storing them in a table.
 
 use std::fmt;
 
@@ -26,12 +27,14 @@ impl Token {
         Ok(Self { client, scopes, secret })
     }
 
-    /// Returns a token without a user. It allows only what is public, so it is not stored, and cannot be revoked.
+    /// Returns a token without a user. It gives access only to public data, so we do not store it,
+    /// which also means that it cannot be revoked.
     pub(super) fn for_app_alone(client: Client, scopes: Scopes, client_secret: &str) -> Self {
         Self { client, scopes, secret: hash(client_secret) }
     }
 
-    /// Returns `None` for the tokens of `POST /account/tokens`, which have no scopes. Verifies nothing.
+    /// Splits an app's token into its parts, without verifying it. Returns `None` for other tokens,
+    /// such as those from `POST /account/tokens`.
     pub(crate) fn parse(token: &str) -> Option<Self> {
         let (client, rest) = token.split_once('.')?;
         let (scopes, secret) = rest.split_once('.')?;
@@ -57,7 +60,8 @@ impl fmt::Display for Token {
     }
 }
 
-/// Returns what the database stores beside the secret.
+/// Returns a hash of the app and the scopes, which the database stores with the secret to bind the
+/// three together.
 fn grant(client: &Client, scopes: &Scopes) -> String {
     hash(&format!("{}.{scopes}", client.id()))
 }
