@@ -9,10 +9,10 @@ use voussoir::ratelimit::Limit;
 #[derive(Clone, Debug, clap::Parser)]
 #[command(version)]
 pub struct Options {
-    /// The options of all systems.
+    /// The options that all systems share.
     #[command(flatten)]
     pub service: common::Options,
-    /// The place for images and videos.
+    /// The options that say where images and videos are stored.
     #[command(flatten)]
     pub objects: common::objects::Options,
     /// The options for accounts.
@@ -24,16 +24,18 @@ pub struct Options {
     /// Show posts and profiles only to users who have signed in
     #[arg(long)]
     pub members_only: bool,
-    /// Number of followers from which new posts are pulled (fan-out on read) [default: as before, at first 10000]
+    /// Number of followers from which an author's new posts are pulled (fan-out on read) instead of
+    /// pushed [default: the stored value, initially 10000]
     #[arg(long, value_name = "NUMBER")]
     pub pull_from: Option<u32>,
-    /// Rate limit for the changes of each user, such as posts and likes. An upload counts as 10
+    /// Rate limit for each user's changes, such as posts and likes. An upload counts as 10 changes
     #[arg(long = "limit", value_name = "LIMIT", default_value = "60/min burst 300")]
     pub rate_limit: Limit,
-    /// Space for the images and videos of each user
+    /// Maximum total size of each user's images and videos, such as 500MB
     #[arg(long, value_name = "SIZE", default_value = "1GB", value_parser = common::options::size)]
     pub quota: u64,
-    /// Time for the ranking, after which the feed is sent in chronological order
+    /// How long to wait for the ranking before sending the feed in chronological order, such as
+    /// 500ms
     #[arg(long, value_name = "DURATION", default_value = "200ms", value_parser = voussoir::duration::parse)]
     pub ranking_timeout: Duration,
     /// Rebuild all timelines from the posts and follows, and then start
