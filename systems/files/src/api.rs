@@ -39,20 +39,21 @@ pub(crate) fn routes(app: &Arc<App>) -> Routes {
         .route("/shares", get(shares::list))
         .route("/shares/{*path}", [put(shares::share), delete(shares::revoke)])
         .merge(subtree("/s/{link}", &[any(shares::visit).transfer()]))
-        // The quota bounds the size of a file.
+        // No body limit is needed here, because the user's quota bounds the size of a file.
         .merge(subtree(mount::DAV, &[any(dav::serve).transfer().max_body(u64::MAX)]))
         .layer(map_response(private))
         .with_state(Arc::clone(app))
 }
 
-/// Routes a prefix and all paths below it.
+/// Returns routes that match `prefix` and all paths below it.
 fn subtree(prefix: &str, routes: &[Route<Arc<App>>]) -> Routes<Arc<App>> {
     Routes::new()
         .route(prefix, routes.to_vec())
         .route(&format!("{prefix}/{{*path}}"), routes.to_vec())
 }
 
-/// Keeps caches from serving a response to other users or for a revoked link, and other sites from embedding files.
+/// Adds headers that keep caches from serving a response to other users or after a link is revoked,
+/// and that keep other sites from embedding files.
 async fn private(mut response: Response) -> Response {
     let headers = response.headers_mut();
     headers.insert(CACHE_CONTROL, HeaderValue::from_static("private, no-cache"));

@@ -17,7 +17,7 @@ pub(crate) struct App {
     pub(crate) db: Db,
     pub(crate) policy: Arc<Policy>,
     pub(crate) objects: Objects,
-    /// Chunks that have matched their hash.
+    /// Downloaded chunks whose hash has been verified.
     pub(crate) cache: Cache<ObjectName, Bytes>,
     pub(crate) limits: Limits,
     pub(crate) gc: GcQueue,

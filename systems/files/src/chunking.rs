@@ -1,5 +1,5 @@
-//! Content-defined chunking with `FastCDC`. The content decides where a chunk ends, so a byte that is inserted changes
-//! one chunk, and not all later ones.
+//! Content-defined chunking with `FastCDC`. Chunk boundaries depend on the content instead of fixed
+//! offsets, so inserting a byte changes the chunk around it, but not all later chunks.
 
 use fastcdc::v2020::{FastCDC, Normalization, get_gear_with_seed, select_masks};
 use serde_json::{Value, json};
@@ -9,10 +9,12 @@ use crate::error::{Error, Result};
 const MIN_CHUNK: usize = 1 << 20;
 const AVERAGE_CHUNK: usize = 4 << 20;
 
-/// A chunk is transferred and cached as a whole, so this bounds the memory of each transfer.
+/// The maximum size of a chunk. Chunks are transferred and cached whole, so this bounds the memory
+/// of each transfer.
 pub(crate) const MAX_CHUNK: usize = 8_000_000;
 
-/// About 100 GB. The list still fits into the 2 MB of a JSON body.
+/// The maximum number of chunks in a file, which allows about 100 GB. A list of this many hashes
+/// still fits into the 2 MB limit for a JSON body.
 const MAX_CHUNKS: usize = 25_000;
 
 /// Returns the size of the first chunk. `bytes` is the rest of a file, or its next [`MAX_CHUNK`] bytes.
@@ -31,8 +33,8 @@ pub(crate) fn check_count(chunks: usize) -> Result<()> {
     Ok(())
 }
 
-/// Returns the constants with which the page finds the same chunk boundaries. JavaScript gets each 64-bit number
-/// as two halves.
+/// Returns the constants that the page's script needs to find the same chunk boundaries. Each
+/// 64-bit number is split into two 32-bit halves for JavaScript.
 pub(crate) fn constants() -> Value {
     let halves = |number: u64| [(number >> 32) as u32, number as u32];
     let (strict, loose) = select_masks(AVERAGE_CHUNK, Normalization::Level1);

@@ -15,7 +15,8 @@ use crate::{dedup, files, quota};
 
 pub(crate) const MAX_COPIES: usize = 100;
 
-/// Replaces `base`, the content that the device has edited. If the path has different content, saves a copy next to it.
+/// Saves a file over `base`, the content that the device has edited. If the path now has different
+/// content, saves the file as a conflict copy next to it.
 ///
 /// A file that was deleted meanwhile is recreated, with its folders. The request is idempotent.
 pub(crate) async fn save_or_copy(
@@ -55,8 +56,8 @@ pub(crate) fn too_many_copies() -> Error {
     Error::TooLarge { field: "conflict copies", limit: MAX_COPIES, unit: "per file" }
 }
 
-/// Deletes a subtree, unless a precondition fails or something in it is newer than `seen`. In that case, the history
-/// shows that the path was kept.
+/// Deletes a subtree, unless a precondition fails or something in it is newer than `seen`. In that
+/// case, adds a `kept` record to the history, and fails with 412.
 pub(crate) async fn delete_unless_changed(
     tree: &Tree,
     path: &FilePath,
@@ -83,7 +84,8 @@ pub(crate) async fn delete_unless_changed(
     Err(Error::PreconditionFailed)
 }
 
-/// Retries add nothing, so the log may exceed the quota.
+/// Records in the history that a deletion was refused. The record is allowed to exceed the quota,
+/// which is safe because repeating the deletion does not add another one.
 async fn log_kept(tx: &mut TreeTx, path: &FilePath) -> Result<()> {
     if db::versions::latest(tx, path).await?.is_none_or(|(_, kind)| kind == Kind::Kept) {
         return Ok(());

@@ -1,9 +1,10 @@
 //! All SQL of the system, for SQLite and PostgreSQL alike. The tables are in the directory `migrations`.
 //!
-//! A function that takes a `Db` is complete by itself. One that takes a [`TreeTx`] is a step of its caller's
-//! transaction, and its statements get the parameters `:owner` and `:now` from there.
+//! A function that takes a `Db` runs on its own, while one that takes a [`TreeTx`] is a step in its
+//! caller's transaction. `TreeTx` binds the `:owner` and `:now` parameters in each statement.
 
-/// Selects the path `:path` and everything below it, as one range of an index. `0` is the character after `/`.
+/// Expands to an SQL condition that matches `:path` and everything below it, with a single index
+/// range. The range ends at `:path || '0'` because `0` is the character after `/`.
 macro_rules! subtree {
     () => {
         subtree!(":path")
@@ -17,7 +18,7 @@ macro_rules! subtree {
     };
 }
 
-/// Is true for a row of `chunks` that a version uses.
+/// Expands to an SQL condition that is true for a row of `chunks` if some version uses that chunk.
 macro_rules! chunk_is_used {
     () => {
         " exists(select 1 from parts where parts.owner = chunks.owner and parts.chunk = chunks.hash) "

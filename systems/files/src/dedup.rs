@@ -1,5 +1,5 @@
-//! Deduplication: each chunk of a user is stored once. It never crosses users, because a hit would reveal what others
-//! store.
+//! Deduplication, which stores each of a user's chunks only once. Chunks are never shared between
+//! users, because finding that a chunk already exists would reveal what others store.
 //!
 //! A chunk is needed while a version uses it, or while an unfinished upload *holds* it. Otherwise it is *released*: it
 //! costs no quota, and waits for garbage collection. Until then, an upload can claim it again.
@@ -20,11 +20,11 @@ use crate::ids::{ContentId, ObjectName, UploadId};
 use crate::quota::{self, ROW, chunk_cost};
 use crate::tree::Tree;
 
-/// A chunk up to this size is stored in its row. That takes one transaction, while an object takes two, and two more
-/// waits for the disk.
+/// The largest chunk that is stored inline in its database row. That takes one transaction, whereas
+/// storing an object takes two transactions and two additional disk syncs.
 pub(crate) const MAX_INLINE: usize = 16 << 10;
 
-/// After this time, an object that was being written counts as orphaned by a crash.
+/// How long writing an object can take before we assume that a crash has orphaned it.
 const MAX_WRITE_TIME: Duration = Duration::from_hours(1);
 
 /// A stored list of chunks.
@@ -33,7 +33,8 @@ pub(crate) struct Content {
     pub(crate) size: u64,
 }
 
-/// Stores a chunk that matches `hash`, unless the owner has it, and holds it for an upload.
+/// Stores a chunk unless the owner already has it, and holds it for an upload. The caller must have
+/// checked that `bytes` match `hash`.
 pub(crate) async fn store(tree: &Tree, upload: &UploadId, hash: &Hash, bytes: Bytes) -> Result<()> {
     let size = bytes.len() as u64;
     let mut tx = tree.begin().await?;
@@ -49,7 +50,8 @@ pub(crate) async fn store(tree: &Tree, upload: &UploadId, hash: &Hash, bytes: By
         return tree.commit(tx).await;
     }
 
-    // The repair of a damaged chunk needs no space.
+    // Enforce the quota only for a new chunk. If its row already exists, this upload repairs the
+    // chunk, and needs no extra space.
     if let Err(error) = quota::check(&tx, chunk_cost(size))
         && !db::chunks::exists(&mut tx, hash).await?
     {
@@ -62,19 +64,22 @@ pub(crate) async fn store(tree: &Tree, upload: &UploadId, hash: &Hash, bytes: By
     db::loose_objects::insert(&mut tx, slice::from_ref(&object), delete_after).await?;
     tree.commit(tx).await?;
 
-    // If this fails, the write may still happen, so the row stays until it expires.
+    // If this fails, the object may still get written. So leave its `loose_objects` row, through
+    // which the garbage collection deletes it later.
     tree.app.objects.put(&object.0, bytes).await?;
 
     let chunk = Chunk { hash: hash.clone(), size, object: Some(object.clone()), inline: None };
     let adopted = adopt(tree, upload, &chunk, &object).await;
     if !matches!(adopted, Ok(true)) {
-        // If this fails too, the garbage collection deletes the object.
+        // Delete the unused object now. Errors can be ignored, because the garbage collection will
+        // delete it later.
         let _ = disk::with_reserve(abandon(tree, object)).await;
     }
     adopted.map(drop)
 }
 
-/// Turns a complete object into a chunk. Returns false if a concurrent upload of the same chunk was faster.
+/// Adds the chunk for a fully written object, and holds it for the upload. Returns false if a
+/// concurrent upload has already added the same chunk.
 async fn adopt(tree: &Tree, upload: &UploadId, chunk: &Chunk, object: &ObjectName) -> Result<bool> {
     let mut tx = tree.begin().await?;
     let is_added = add(&mut tx, chunk).await?;
@@ -87,7 +92,8 @@ async fn adopt(tree: &Tree, upload: &UploadId, chunk: &Chunk, object: &ObjectNam
     Ok(is_added)
 }
 
-/// Deletes an object, unless a commit that has reported an error has adopted it after all.
+/// Deletes an object that was not adopted. This checks first, because the commit that adopts the
+/// object may have succeeded even though it reported an error.
 async fn abandon(tree: &Tree, object: ObjectName) -> Result<()> {
     if db::loose_objects::condemn(&tree.app.db, &object).await? {
         tree.app.objects.delete(&object.0).await?;
@@ -101,7 +107,8 @@ fn inline(hash: &Hash, bytes: &[u8]) -> Chunk {
     Chunk { hash: hash.clone(), size, object: None, inline: Some(bytes.to_vec()) }
 }
 
-/// Adds a chunk, or claims the existing one and returns false. The transaction must then hold or use it.
+/// Adds a chunk and returns true, or claims the existing chunk and returns false. The transaction
+/// must then hold the chunk, or use it in a version.
 async fn add(tx: &mut TreeTx, chunk: &Chunk) -> Result<bool> {
     check_backlog(tx)?;
     if db::chunks::insert(tx, chunk).await? {
@@ -114,7 +121,8 @@ async fn add(tx: &mut TreeTx, chunk: &Chunk) -> Result<bool> {
         return Ok(false);
     }
 
-    // The existing chunk is damaged or may be gone. Backups may still need its object.
+    // The existing chunk is damaged or its object may be gone, so replace it. Keep the old object
+    // for a while, because backups may still need it.
     for old in db::chunks::delete(tx, hashes).await? {
         let mut keep_until = tx.now + time::millis(tx.policy.keep_purged);
         if old.is_released {
@@ -127,8 +135,9 @@ async fn add(tx: &mut TreeTx, chunk: &Chunk) -> Result<bool> {
     Ok(db::chunks::insert(tx, chunk).await?)
 }
 
-/// Makes uploads wait if the garbage collection falls behind (backpressure). It keeps the released chunks within the
-/// size of the quota, and one purge can add as much again.
+/// Rejects uploads with 429 while the garbage collection is behind (backpressure). The collection
+/// normally keeps a user's released chunks within the size of the quota, and one purge can add as
+/// much again, so the limit is twice the quota.
 fn check_backlog(tx: &TreeTx) -> Result<()> {
     if tx.counters.retained / 2 > tx.policy.quota {
         return Err(problem::too_many("purged files that wait for their deletion", 1).into());
@@ -136,7 +145,8 @@ fn check_backlog(tx: &TreeTx) -> Result<()> {
     Ok(())
 }
 
-/// Returns the sizes of the chunks that exist, and charges the released ones. The transaction must then hold or use them.
+/// Returns the sizes of those chunks that exist and are usable, and charges any released ones to
+/// the quota again. The transaction must then hold the chunks, or use them in a version.
 async fn claim(tx: &mut TreeTx, hashes: &[Hash]) -> Result<HashMap<Hash, u64>> {
     let usable = db::chunks::usable(tx, hashes).await?;
     if !usable.is_empty() {
@@ -152,7 +162,8 @@ fn charge_again(tx: &mut TreeTx, cost: u64) -> Result<()> {
     quota::charge(tx, cost)
 }
 
-/// Holds the chunks that the owner has, and returns the others, each once.
+/// Returns the hashes of the chunks that the owner does not have, without duplicates. The chunks
+/// that the owner does have are held for the upload.
 pub(crate) async fn missing(tree: &Tree, mut hashes: Vec<Hash>) -> Result<Vec<Hash>> {
     let mut tx = tree.begin().await?;
     let mut known = claim(&mut tx, &hashes).await?;
@@ -196,8 +207,9 @@ pub(crate) async fn add_small_content(tx: &mut TreeTx, bytes: Bytes) -> Result<C
 async fn add_parts(tx: &mut TreeTx, parts: &[(&Hash, u64)]) -> Result<Content> {
     let id = ContentId::of(parts.iter().map(|&(hash, _)| hash));
 
-    // Checks first, because thousands of rows that are rolled back take the writer's time and cost no quota.
-    // One more row is for the version.
+    // Check the quota (one row per part, plus one for the version) before inserting. Otherwise, a
+    // user who is over quota could keep the database busy for free with thousands of rows that are
+    // rolled back. A list that is already stored needs no new rows.
     if let Err(error) = quota::check(tx, ROW * (parts.len() as u64 + 1))
         && !db::parts::exists(tx, &id).await?
     {
@@ -209,7 +221,7 @@ async fn add_parts(tx: &mut TreeTx, parts: &[(&Hash, u64)]) -> Result<Content> {
     Ok(Content { id, size: parts.last().map_or(0, |&(_, stop)| stop) })
 }
 
-/// Removes those of the contents that no version uses anymore, and releases their chunks.
+/// Removes those `contents` that no version uses anymore, and releases their chunks.
 pub(crate) async fn remove_contents(tx: &mut TreeTx, contents: &[ContentId]) -> Result<()> {
     let hashes = db::parts::delete_unused(tx, contents.iter()).await?;
     quota::refund(tx, ROW * hashes.len() as u64);
@@ -224,7 +236,7 @@ pub(crate) async fn end_holds(tx: &mut TreeTx, holds: Holds<'_>) -> Result<bool>
     Ok(!hashes.is_empty())
 }
 
-/// Ends all of these holds, in short transactions. It also works on a full disk.
+/// Ends all selected holds, in a series of short transactions. This also works on a full disk.
 pub(crate) async fn discard(tree: &Tree, holds: Holds<'_>) -> Result<()> {
     disk::with_reserve(async {
         loop {
@@ -239,7 +251,7 @@ pub(crate) async fn discard(tree: &Tree, holds: Holds<'_>) -> Result<()> {
     .await
 }
 
-/// Releases those of the chunks that nothing needs.
+/// Releases those of the given chunks that no version or upload needs, and refunds their quota.
 async fn release(tx: &mut TreeTx, hashes: &[Hash]) -> Result<()> {
     if hashes.is_empty() {
         return Ok(());

@@ -18,12 +18,14 @@ use crate::hash::Hash;
 use crate::ids::ContentId;
 use crate::tree::Tree;
 
-/// The number of chunks that are read and checked concurrently. Visitors of links get one, so that many more of them
-/// fit into memory.
+/// The number of chunks that a download reads and verifies concurrently. Downloads through share
+/// links read only one at a time, so that many more of them fit into memory.
 const READ_AHEAD: usize = 3;
 
-/// Reads the first chunk immediately, so that its error becomes the response. A later error ends the connection before
-/// the announced length.
+/// Returns a response body that streams `range` of a content.
+///
+/// The first chunk is read right away, so that an error there can still become an error response.
+/// After a later error, the connection ends before the announced length is reached.
 pub(crate) async fn body(tree: &Tree, content: ContentId, range: Range<u64>) -> Result<Body> {
     let permit = RequestPermit::from(tree.permit(&tree.app.limits.downloads).await?);
     let read_ahead = if tree.is_visitor() { 1 } else { READ_AHEAD };
@@ -33,7 +35,8 @@ pub(crate) async fn body(tree: &Tree, content: ContentId, range: Range<u64>) -> 
         let tree = tree.clone();
         let permit = permit.clone();
         move |part| {
-            // A spawned task keeps reading while the connection sends the previous chunk.
+            // Spawn a task, so that the read continues while the connection is busy sending the
+            // previous chunk.
             let read = read_part(tree.clone(), part, range.clone(), permit.clone());
             let task = tokio::spawn(tree.on_behalf(read));
             async { task.await? }
@@ -46,7 +49,7 @@ pub(crate) async fn body(tree: &Tree, content: ContentId, range: Range<u64>) -> 
     Ok(Body::new(PermitBody::new(body, permit).until_sent()))
 }
 
-/// Returns the parts that overlap a range, without a gap.
+/// Streams the parts that overlap `range` in order, and fails if one is missing.
 fn parts(tree: Tree, content: ContentId, range: Range<u64>) -> impl Stream<Item = Result<Part>> {
     let start = (tree, content, range, IntoIter::<Part>::default());
     stream::try_unfold(start, async |(tree, content, mut range, mut page)| {
@@ -58,7 +61,8 @@ fn parts(tree: Tree, content: ContentId, range: Range<u64>) -> impl Stream<Item 
             page = tree.on_behalf(read).await?.into_iter();
         }
 
-        // The version may have been purged meanwhile.
+        // A part can be missing if the version was purged during the download. Fail then, instead
+        // of leaving a gap.
         let part = page.next().filter(|part| part.range.contains(&range.start));
         let part = part.ok_or(Error::NotFound)?;
         range.start = part.range.end;
@@ -90,7 +94,8 @@ async fn read_part(
     Ok(bytes.slice(within(range.start)..within(range.end)))
 }
 
-/// Marks a damaged chunk, so that the next upload replaces it.
+/// Reads a chunk. If it is damaged, marks it as such, so that the next upload of that chunk
+/// replaces it.
 async fn read_or_mark(tree: &Tree, chunk: &Chunk) -> Result<Bytes> {
     let bytes = read(&tree.app.objects, chunk).await;
     if matches!(bytes, Err(Error::Damaged)) {

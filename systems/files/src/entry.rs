@@ -21,7 +21,7 @@ pub(crate) struct Entry {
     pub(crate) modified: i64,
     /// The time of the change.
     pub(crate) at: i64,
-    /// Only current versions have them.
+    /// The entry's WebDAV properties, which are only kept for the current version.
     #[serde(skip)]
     pub(crate) properties: Properties,
 }
@@ -35,7 +35,8 @@ pub(crate) enum Kind {
     #[default]
     Folder,
     Deleted,
-    /// A device has tried to delete the path, but another device had changed it.
+    /// A record that a device tried to delete the path, but that it was kept because another device
+    /// had changed it.
     Kept,
 }
 
@@ -69,8 +70,11 @@ impl Entry {
         whole_seconds(self.modified.min(self.at))
     }
 
-    /// Evaluates the date of a precondition. An older file can replace a newer one, so an earlier modification time
-    /// proves nothing.
+    /// Returns whether the entry is unchanged since the `date` of a precondition.
+    ///
+    /// Comparing `date` with the modification time is not enough, because a client can replace a
+    /// file with one that has an older time. So `date` must either equal `Last-Modified` exactly,
+    /// or be no earlier than when the server stored the change.
     pub(crate) fn is_unmodified_since(&self, date: SystemTime) -> bool {
         date == self.last_modified() || date >= whole_seconds(self.at)
     }
@@ -80,7 +84,8 @@ fn whole_seconds(time: i64) -> SystemTime {
     SystemTime::UNIX_EPOCH + Duration::from_secs(clamp_time(time).cast_unsigned() / 1000)
 }
 
-/// Returns the nearest time from 1970 to 9999, in milliseconds. An odd time is no reason to reject a file.
+/// Clamps a time in milliseconds to the years 1970 to 9999. We would rather adjust an odd
+/// modification time than reject the file.
 pub(crate) fn clamp_time(time: i64) -> i64 {
     const YEAR_10000: i64 = 253_402_300_800_000;
     time.clamp(0, YEAR_10000 - 1)

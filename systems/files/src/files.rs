@@ -1,4 +1,4 @@
-//! Changes of single files and folders. Each one adds a version, so nothing is overwritten.
+//! Changes to single files and folders. Each change adds a version, so nothing is overwritten.
 
 use std::slice;
 
@@ -19,7 +19,8 @@ pub(crate) async fn get(tx: &mut TreeTx, path: &FilePath) -> Result<Entry> {
     find(tx, path).await?.ok_or(Error::NotFound)
 }
 
-/// Returns what a new entry at this path would replace. Fails unless its parent is a folder.
+/// Returns the entry that currently occupies `path`, if any. Fails unless the path's parent is an
+/// existing folder.
 pub(crate) async fn occupant(tx: &mut TreeTx, path: &FilePath) -> Result<Option<Entry>> {
     let parent = path.parent();
     let entries = db::files::find_locked(tx, &[path, &parent]).await?;
@@ -82,7 +83,7 @@ pub(crate) async fn add_ancestors(tx: &mut TreeTx, path: &FilePath) -> Result<()
         return Err(Error::NotAFolder(file.path.clone()));
     }
 
-    // Each entry has its parent, so the existing folders are the first ones.
+    // Every entry's parent exists, so the existing folders are always at the start of `ancestors`.
     let missing = ancestors.into_iter().skip(existing.len());
     let mut folders: Vec<_> =
         missing.map(|path| Entry { path, modified: tx.now, ..Entry::default() }).collect();
@@ -92,7 +93,8 @@ pub(crate) async fn add_ancestors(tx: &mut TreeTx, path: &FilePath) -> Result<()
     add_versions(tx, &mut folders).await
 }
 
-/// Numbers some entries, and makes them the current versions of their paths.
+/// Gives each entry the next version number, charges it to the quota, and makes it the current
+/// version of its path.
 pub(crate) async fn add_versions(tx: &mut TreeTx, entries: &mut [Entry]) -> Result<()> {
     for entry in &mut *entries {
         quota::charge(tx, quota::version_cost(&entry.path))?;

@@ -1,10 +1,12 @@
 //! Garbage collection: ends the holds of abandoned uploads, and deletes released chunks.
 //!
-//! A released chunk stays while backups of the database need it. But if a user's released chunks exceed the size of
-//! the quota, the oldest ones go earlier. Otherwise, uploading and purging could fill the disk, or would have to cost
-//! quota that nobody can release.
+//! A released chunk is kept for as long as database backups may need it. But if a user's released
+//! chunks exceed the size of the quota, the oldest are deleted early. Otherwise, a user could fill
+//! the disk by uploading and purging, unless we charged for released chunks, which the user has no
+//! way to free.
 //!
-//! Each step is idempotent, so every node collects, and a crash only postpones the work.
+//! Each step is idempotent, so all nodes can collect garbage at once, and a crash only postpones
+//! the work.
 
 use std::collections::BTreeSet;
 use std::mem;
@@ -54,7 +56,7 @@ impl GcQueue {
     }
 }
 
-/// Never returns.
+/// Collects garbage in the background. Never returns.
 pub(crate) async fn run(app: Arc<App>) {
     let keep = app.policy.keep_uploads.min(app.policy.keep_purged);
     let interval = keep.clamp(Duration::from_millis(100), Duration::from_mins(1));
@@ -65,7 +67,8 @@ pub(crate) async fn run(app: Arc<App>) {
             sleep(interval).await;
         }
     };
-    // One batch for each user in turn, so that a large purge does not delay the others.
+    // Collect one batch for each user in turn, so that one user's large purge does not delay the
+    // others.
     let collect_garbage = async {
         loop {
             for owner in app.gc.take().await {
@@ -85,13 +88,15 @@ pub(crate) async fn run(app: Arc<App>) {
         .await;
 }
 
-/// Finds what has expired, and what crashes have left behind.
+/// Queues the users who have garbage, and deletes the loose objects that are due, such as those
+/// left behind by a crash.
 async fn scan(app: &App) -> Result<()> {
     for owner in db::owners::with_garbage(&app.db, app.policy.quota).await? {
         app.gc.add(owner);
     }
 
-    // An object that cannot be deleted must not keep the others waiting.
+    // Page through the objects by name, so that an object whose deletion keeps failing does not
+    // block the ones after it.
     let mut after = ObjectName::default();
     while app.objects.is_owned() && app.objects.is_up() {
         let objects = db::loose_objects::condemn_due(&app.db, &after, BATCH).await?;
@@ -107,7 +112,8 @@ async fn collect(tree: &Tree) -> Result<()> {
     let mut tx = tree.begin().await?;
     let had_holds = dedup::end_holds(&mut tx, Holds::Expired).await?;
 
-    // A copy of the database does not know which objects the original uses.
+    // Delete chunks only if this database owns the object store. A restored copy does not know
+    // which objects the original database still uses.
     let objects = if tree.app.objects.is_owned() { evict(&mut tx).await? } else { None };
     tree.commit(tx).await?;
 

@@ -1,4 +1,4 @@
-//! SHA-256, which names chunks.
+//! The SHA-256 hashes that identify chunks.
 
 use std::fmt;
 
@@ -9,8 +9,9 @@ use sha2::{Digest, Sha256};
 
 use crate::error::{Error, Result};
 
-/// Hashing this many bytes takes less time than passing them to another thread.
-const QUICK: usize = 32 << 10;
+/// The largest chunk that is hashed on the current thread. Up to this size, hashing is faster than
+/// handing the work to another thread.
+const MAX_QUICK_BYTES: usize = 32 << 10;
 
 /// A hash as 64 lowercase hexadecimal digits.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -22,7 +23,7 @@ db::newtype!(Hash(String));
 impl Hash {
     /// Hashes a chunk, on another thread if it is large.
     pub(crate) async fn of(chunk: Bytes) -> Result<Self> {
-        let is_quick = chunk.len() <= QUICK;
+        let is_quick = chunk.len() <= MAX_QUICK_BYTES;
         let hash = move || Self(hex::encode(Sha256::digest(chunk)));
         Ok(if is_quick { hash() } else { tokio::task::spawn_blocking(hash).await? })
     }

@@ -13,7 +13,8 @@ use crate::subtrees::{self, MAX_ENTRIES};
 use crate::tree::Tree;
 use crate::{files, quota};
 
-/// A version with more chunks ends a transaction of a purge. A whole page of them could have millions of rows.
+/// The number of chunks above which a version is the last one that a purge's transaction deletes. A
+/// whole page of such versions could have millions of rows.
 const MANY_CHUNKS: usize = 250;
 
 /// Restores a path, given a version from its history, and returns its entry.
@@ -53,7 +54,8 @@ async fn restore_file(tx: &mut TreeTx, old: Entry) -> Result<Entry> {
     files::add_ancestors(tx, &old.path).await?;
     let current = files::find(tx, &old.path).await?;
 
-    // With its old time, the file would look older than the copies on devices.
+    // Give the restored file the current time. With its old modification time, it would look older
+    // than the copies on the user's devices.
     let content = Content { id: old.content, size: old.size };
     files::save(tx, &old.path, current, content, None).await
 }
@@ -76,8 +78,11 @@ async fn restore_missing(tx: &mut TreeTx, path: &FilePath, as_of: Version) -> Re
     }
 }
 
-/// `obstacles` collects the files that have the name of a former folder. The entries below them are skipped without a
-/// query, because they cost no quota, and could otherwise occupy the database for free.
+/// Restores one page of entries, and creates their folders if necessary.
+///
+/// `obstacles` collects the files that now occupy the path of a former folder. Entries below them
+/// cannot be restored, and are skipped without a query. They cost no quota, so a user could
+/// otherwise keep the database busy for free.
 async fn restore_page(
     tx: &mut TreeTx,
     page: Vec<Entry>,
@@ -101,7 +106,8 @@ async fn restore_page(
                 continue;
             }
 
-            // The version of the folder was purged.
+            // The parent folder is missing, for example because its version was purged. Write the
+            // pending entries, which may include its ancestors, and then create it.
             files::add_versions(tx, &mut restored).await?;
             restored.clear();
             match files::add_ancestors(tx, &entry.path).await {
@@ -122,9 +128,11 @@ async fn restore_page(
     files::add_versions(tx, &mut restored).await
 }
 
-/// Removes the versions of a subtree that are not current, or only one. Returns their number.
+/// Purges all versions in a subtree that are not current, or just the version `only`. Returns how
+/// many were purged.
 ///
-/// It takes many short transactions, so that other users need not wait.
+/// This uses many short transactions, so that other users' writes do not have to wait for the whole
+/// purge.
 pub(crate) async fn purge(tree: &Tree, path: &FilePath, only: Option<Version>) -> Result<usize> {
     let mut total = 0;
     let mut first = path.clone();
@@ -141,7 +149,8 @@ pub(crate) async fn purge(tree: &Tree, path: &FilePath, only: Option<Version>) -
     }
 }
 
-/// Starts at the path `first`, and advances it. Otherwise, each page would skip the same current versions again.
+/// Purges one page of versions, starting at the path `first`, and advances `first`. Without that
+/// cursor, each page would have to scan past the same current versions again.
 async fn purge_page(
     tx: &mut TreeTx,
     path: &FilePath,

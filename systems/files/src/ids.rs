@@ -48,12 +48,14 @@ text_id!(
 );
 
 text_id!(
-    /// Names a list of chunks, and is its `ETag`. It is empty for everything but a file.
+    /// The id of a file's list of chunks, which also serves as its `ETag`. It is empty for anything
+    /// but a file.
     ContentId
 );
 
 impl ContentId {
-    /// Returns the first half of the hash of all hashes. With both halves, litmus truncates its `If` header.
+    /// Hashes the chunks' hashes, and returns the first half of the result. With the full hash, the
+    /// litmus test suite would truncate its `If` header.
     pub(crate) fn of<'a>(chunks: impl Iterator<Item = &'a Hash>) -> Self {
         let all = chunks.fold(Sha256::new(), |all, chunk| all.chain_update(chunk.as_str()));
         Self(hex::encode(&all.finalize()[..16]))
@@ -65,12 +67,13 @@ impl ContentId {
 }
 
 text_id!(
-    /// Names an unfinished upload.
+    /// The id of an unfinished upload.
     UploadId
 );
 
 impl UploadId {
-    /// Returns the id shared by all uploads whose clients send single chunks, so that any device can resume them.
+    /// Returns the one id that all of a user's chunked uploads share, so that any device can resume
+    /// them.
     pub(crate) fn chunked() -> Self {
         Self::default()
     }
@@ -81,7 +84,7 @@ impl UploadId {
 }
 
 text_id!(
-    /// The name of the object of a chunk.
+    /// The name under which a chunk is stored in the object store.
     ObjectName
 );
 
@@ -95,7 +98,9 @@ impl ObjectName {
         },
     };
 
-    /// With the random part, a chunk that returns while its old object is being deleted gets another object.
+    /// Returns a new name for a chunk's object. It has a random suffix, so that a chunk that is
+    /// uploaded again does not collide with its old object, which may be in the middle of being
+    /// deleted.
     pub(crate) fn random(owner: &Owner, hash: &Hash) -> Self {
         Self(format!("{owner}/{}/{hash}-{}", &hash.as_str()[..2], random_token()))
     }
@@ -112,7 +117,7 @@ text_id!(
 );
 
 impl LockToken {
-    /// Returns a UUID of version 4, as RFC 4918 recommends.
+    /// Returns a random (version 4) UUID, as RFC 4918 recommends.
     pub(crate) fn random() -> Self {
         let hex = random_token();
         let groups = (&hex[..8], &hex[8..12], &hex[13..16], &hex[17..20], &hex[20..32]);

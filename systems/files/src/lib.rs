@@ -1,6 +1,6 @@
 //! A file storage service built with voussoir.
 //!
-//! A file takes seven steps, and each of them is one file of the code:
+//! A stored file goes through seven steps, each of which has its own module:
 //!
 //! 1. `chunking`: content-defined chunking splits a file, so a small change produces few new chunks.
 //! 2. `upload`: the page splits a file itself. For a WebDAV client, the server splits it while it arrives.
@@ -16,14 +16,15 @@
 //! 9. `quota`: it counts exactly what its owner can see and release.
 //! 10. `conflicts`: two edits give two files, and an edit wins against a deletion.
 //! 11. `preconditions`: the conditions of a request are evaluated in its transaction.
-//! 12. `locking`: so are the locks of WebDAV.
-//! 13. `sharing`: a link survives a save, but no later file inherits it.
+//! 12. `locking`: WebDAV's locks are checked in that transaction, too.
+//! 13. `sharing`: a share link survives when an editor saves its file, but never shares a later
+//!     file at the same path.
 //!
 //! `api` has the routes and WebDAV, and `db` has all SQL. Each request reaches the data through a `tree`.
 
 #![forbid(unsafe_code)]
 
-// The design.
+// The modules described above.
 mod chunking;
 mod conflicts;
 mod dedup;
@@ -40,7 +41,7 @@ mod sync;
 mod tree;
 mod upload;
 
-// The data.
+// Data types.
 mod entry;
 mod hash;
 mod ids;
@@ -48,7 +49,7 @@ mod lock;
 mod path;
 mod properties;
 
-// Operation.
+// Resource limits and maintenance.
 mod limits;
 mod verify;
 

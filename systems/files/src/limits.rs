@@ -7,29 +7,36 @@ use axum::response::Response;
 use voussoir::breaker::{Bulkhead, BulkheadPermit};
 use voussoir::tower::PermitBody;
 
-/// Two waits in a row must end before the 30 s after which a request fails anyway.
+/// How long a request can wait for a permit. Some requests wait for two in a row, and both waits
+/// must fit into the 30 s after which a request fails anyway.
 const MAX_WAIT: Duration = Duration::from_secs(10);
 
 pub(crate) struct Limits {
-    /// Each upload and each download holds about four chunks in memory.
+    /// Limits concurrent uploads, as the next field does for downloads. Each transfer holds about
+    /// four chunks in memory.
     pub(crate) uploads: Bulkhead,
     pub(crate) downloads: Bulkhead,
-    /// Each WebDAV listing holds a page of entries until its client has read it.
+    /// Limits concurrent WebDAV listings, each of which holds a page of entries until its client
+    /// has read it.
     pub(crate) listings: Bulkhead,
-    /// Downloads and listings through links. They are separate, so that strangers cannot block the owners.
+    /// Limits downloads and listings through each owner's share links. They have their own
+    /// bulkhead, so that strangers cannot block the owners.
     pub(crate) visits: Bulkhead,
-    /// The requests of one network through links. Ten networks cannot take all `visits` of an owner.
+    /// Limits each network's requests through share links, so that even ten networks cannot use up
+    /// an owner's `visits`.
     pub(crate) visitors: Bulkhead,
-    /// A row lock serializes the writes of a tree. In PostgreSQL, each write that waits for it holds a connection, so
-    /// only two for each owner reach the database: the one that runs, and the next one.
+    /// Lets only two writes per owner reach the database: the running one, and the next in line. A
+    /// row lock serializes a tree's writes anyway, and in PostgreSQL, each write that waits for
+    /// that lock would tie up a connection.
     pub(crate) writes: Bulkhead,
 }
 
 impl Limits {
     pub(crate) fn new() -> Self {
         Self {
-            // Sync clients transfer a few files concurrently, and a browser has six connections. The totals bound the
-            // memory.
+            // The first number is the limit per key, which allows for a sync client's parallel
+            // transfers or a browser's six connections. The second is the total, which bounds
+            // memory use.
             uploads: queued(8, 64),
             downloads: queued(8, 64),
             listings: queued(8, 256),
@@ -46,6 +53,7 @@ pub(crate) fn hold_until_sent(response: Response, permit: BulkheadPermit) -> Res
 }
 
 fn queued(per_key: u32, limit: u32) -> Bulkhead {
-    // A client that sends a whole folder at once should wait instead of failing.
+    // Queue the excess requests, so that a client that sends a whole folder at once waits instead
+    // of failing.
     Bulkhead::builder(limit).max_per_key(per_key).queue(256, MAX_WAIT).build()
 }

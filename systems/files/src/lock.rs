@@ -1,4 +1,4 @@
-//! A write lock of WebDAV.
+//! A WebDAV write lock.
 
 use std::time::Duration;
 
@@ -8,14 +8,14 @@ use crate::path::FilePath;
 #[derive(Clone, Debug)]
 pub(crate) struct Lock {
     pub(crate) token: LockToken,
-    /// The lock root.
+    /// The path that was locked, which RFC 4918 calls the lock root.
     pub(crate) path: FilePath,
     pub(crate) is_shared: bool,
     /// Whether the lock also covers everything below its root.
     pub(crate) is_deep: bool,
-    /// The client's description of itself as XML, or nothing.
+    /// The `owner` element with which the client has described itself, or an empty string.
     pub(crate) holder: String,
-    /// The remaining time.
+    /// The time until the lock expires.
     pub(crate) timeout: Duration,
 }
 

@@ -1,5 +1,6 @@
-//! What write locks prevent (RFC 4918, section 7). Each change checks them in its own transaction, so they hold on
-//! all routes and nodes, and also against an upload that began before the lock.
+//! Enforces WebDAV's write locks (RFC 4918, section 7). Each change checks the locks inside its own
+//! transaction, so they apply on all routes and nodes, and even to an upload that began before the
+//! lock was taken.
 
 use bytes::Bytes;
 
@@ -10,14 +11,16 @@ use crate::lock::Lock;
 use crate::path::FilePath;
 use crate::{dedup, files};
 
-/// Each write of a user reads all locks of that user.
+/// The maximum number of locks per user. It is small because each of a user's writes reads all of
+/// their locks.
 const MAX_LOCKS: usize = 256;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Access {
     /// Changes the content or the properties of a path.
     Modify,
-    /// Creates, removes, or replaces a path. That also changes its folder, and everything below it.
+    /// Creates, removes, or replaces a path. This counts as changing its parent folder and
+    /// everything below it, too.
     Bind,
 }
 
@@ -41,12 +44,13 @@ pub(crate) fn check(tx: &TreeTx, path: &FilePath, access: Access) -> Result<()> 
     Ok(())
 }
 
-/// Returns a lock that prevents a new one.
+/// Returns an existing lock that conflicts with `new`, if there is one.
 pub(crate) fn conflict<'t>(tx: &'t TreeTx, new: &Lock) -> Option<&'t Lock> {
     tx.locks.iter().find(|old| old.conflicts_with(new))
 }
 
-/// Adds a lock that has no [`conflict`]. A path without an occupant becomes an empty file, as section 7.3 requires.
+/// Adds a lock, which must have no [`conflict`]. Locking a path that does not exist creates an
+/// empty file, as section 7.3 requires.
 pub(crate) async fn add(tx: &mut TreeTx, lock: &Lock, occupant: Option<&Entry>) -> Result<()> {
     if tx.locks.len() >= MAX_LOCKS {
         return Err(Error::TooLarge { field: "locks", limit: MAX_LOCKS, unit: "locks" });
@@ -60,7 +64,8 @@ pub(crate) async fn add(tx: &mut TreeTx, lock: &Lock, occupant: Option<&Entry>) 
     Ok(db::locks::upsert(tx, lock).await?)
 }
 
-/// Ends the locks of a subtree that has left its path. Locks do not move with their files.
+/// Removes the locks in a subtree that was deleted or moved away. Locks do not move with their
+/// files.
 pub(crate) async fn forget(tx: &mut TreeTx, path: &FilePath) -> Result<()> {
     if tx.locks.iter().any(|lock| path.contains(&lock.path)) {
         db::locks::delete_subtree(tx, path).await?;

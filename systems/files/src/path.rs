@@ -19,7 +19,8 @@ const ESCAPED: &AsciiSet =
 
 /// A path such as `/a/b.txt`, without `.`, `..`, and empty names. The root is the empty string.
 ///
-/// Names are in Unicode's normal form C, because macOS sends `ü` as two code points, and other systems send one.
+/// Names are converted to Unicode Normalization Form C (NFC), because macOS sends `ü` as two code
+/// points, while other systems send one.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
 pub(crate) struct FilePath(String);
 

@@ -17,9 +17,9 @@ pub(crate) struct Preconditions {
     pub(crate) if_match: Option<Vec<Tag>>,
     pub(crate) if_none_match: Option<Vec<Tag>>,
     pub(crate) if_unmodified_since: Option<SystemTime>,
-    /// Only for `GET` and `HEAD`.
+    /// The `If-Modified-Since` date, which is only set for `GET` and `HEAD` requests.
     pub(crate) if_modified_since: Option<SystemTime>,
-    /// The `If` header. One list must hold.
+    /// The lists of WebDAV's `If` header. If there are any, at least one must hold.
     pub(crate) lists: Vec<List>,
 }
 
@@ -32,7 +32,7 @@ pub(crate) enum Tag {
 
 /// Conditions for one resource, which must all hold.
 pub(crate) struct List {
-    /// `None` for a URL outside of the tree.
+    /// The path that the conditions apply to, or `None` if their URL is outside of the tree.
     pub(crate) resource: Option<FilePath>,
     pub(crate) conditions: Vec<Condition>,
 }
@@ -47,7 +47,7 @@ pub(crate) enum State {
     Tag(Tag),
 }
 
-/// Returns whether the token of a lock is a state of a path.
+/// A function that decides whether a lock's token satisfies an `If` condition on a path.
 type Applies = fn(&Lock, &FilePath) -> bool;
 
 /// The result of preconditions that do not fail.
@@ -78,7 +78,8 @@ impl Preconditions {
     pub(crate) async fn check_read(&self, tree: &Tree, target: &Entry) -> Result<Verdict> {
         if !self.lists.is_empty() {
             let entries = tree.find(&self.resources()).await?;
-            // webdavclient3 sends the token of a file even when it reads the folder of that file.
+            // For reads, also accept the token of a lock below the path, because webdavclient3
+            // sends a file's token even when it lists that file's folder.
             let applies =
                 |lock: &Lock, path: &FilePath| lock.covers(path) || path.contains(&lock.path);
             self.check_lists(&entries, &tree.locks().await?, applies)?;
@@ -95,7 +96,7 @@ impl Preconditions {
         })
     }
 
-    /// Follows the order of RFC 9110, section 13.2.2.
+    /// Evaluates the HTTP preconditions, in the order that RFC 9110, section 13.2.2, prescribes.
     fn evaluate(&self, target: Option<&Entry>) -> Result<Verdict> {
         let is_expected = match (&self.if_match, self.if_unmodified_since.zip(target)) {
             (Some(tags), _) => tags.iter().any(|tag| tag.matches_strongly(target)),

@@ -2,7 +2,7 @@
 
 use common::db;
 
-/// The most bytes of JSON for one entry.
+/// The maximum size of one entry's properties, in bytes of JSON.
 pub(crate) const MAX_PROPERTIES: u64 = 4096;
 
 /// The name of a property. The namespace may be empty.

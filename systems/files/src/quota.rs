@@ -7,16 +7,19 @@
 //! | a chunk that a version or an unfinished upload needs | its size, and 512 | purge the versions, and discard the uploads |
 //! | properties | their size | remove them, or delete the file |
 //!
-//! The sum is a counter in the row of the owner, so it changes in the same transaction as the things that it counts.
+//! The total is a counter in the owner's row, so it is updated in the same transaction as the
+//! things that it counts.
 
 use crate::db::TreeTx;
 use crate::error::{Error, Result};
 use crate::path::FilePath;
 
-/// The cost of a row. Without it, empty files could fill the database.
+/// The quota that each database row costs, in bytes. Without this charge, empty files could fill
+/// the database.
 pub(crate) const ROW: u64 = 512;
 
-/// The tables and their indexes store a path seven times, so a version pays [`ROW`] again for each 64 bytes of it.
+/// The number of path bytes for which a version is charged one more [`ROW`]. Long paths cost extra
+/// because the tables and their indexes store each path seven times.
 pub(crate) const PATH_STEP: u64 = 64;
 
 pub(crate) fn version_cost(path: &FilePath) -> u64 {
@@ -42,7 +45,8 @@ pub(crate) fn charge(tx: &mut TreeTx, bytes: u64) -> Result<()> {
     Ok(())
 }
 
-/// Charges beyond the quota. This is for the log of deletions, because a user without space must be able to delete.
+/// Charges `bytes` without checking the quota. Deletion records need this, because a user who is
+/// out of space must still be able to delete.
 pub(crate) fn overdraw(tx: &mut TreeTx, bytes: u64) {
     tx.counters.used = tx.counters.used.saturating_add(bytes);
 }

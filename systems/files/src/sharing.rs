@@ -1,8 +1,10 @@
 //! Share links let everybody read a file or a folder. A link belongs to a path.
 //!
-//! Editors save by moving or deleting the old file, and putting a new one in its place. So the link of a file waits a
-//! minute for its replacement. After that it has ended, and a later file at its path is never shared. Deleting or moving
-//! a folder is not a save, and ends all links in it immediately.
+//! Many editors save by moving or deleting the old file, and then putting a new one in its place.
+//! So when a shared file disappears, its link is suspended for a minute, and resumes if a file
+//! returns to that path. After the minute, the link has ended, and a later file at that path is
+//! never shared. Deleting or moving a folder is not a save, so it ends all links in the folder
+//! immediately.
 
 use std::time::Duration;
 
@@ -19,7 +21,8 @@ use crate::path::FilePath;
 
 const MAX_LINKS: usize = 1000;
 
-/// The longest time between the two halves of a save.
+/// How long a link stays suspended, which is the longest gap that we allow between an editor
+/// removing a file and replacing it.
 const SAVE_TIME: Duration = Duration::from_mins(1);
 
 /// Returns the link of a path, and creates it if necessary.
@@ -36,12 +39,13 @@ pub(crate) async fn share(tx: &mut TreeTx, path: &FilePath) -> Result<Share> {
     Ok(share)
 }
 
-/// Ends the link of a path, even if it is waiting for its file.
+/// Deletes a path's link, even if it is suspended.
 pub(crate) async fn revoke(tx: &mut TreeTx, path: &FilePath) -> Result<()> {
     if db::shares::delete(tx, path).await? { Ok(()) } else { Err(Error::NotFound) }
 }
 
-/// Ends or suspends the links of an entry that has left its path.
+/// Handles the links of an entry that was deleted or moved away. A folder's links end, while a
+/// file's link is suspended.
 pub(crate) async fn vacate(tx: &mut TreeTx, entry: &Entry) -> Result<()> {
     if entry.is_folder() {
         return Ok(db::shares::delete_subtree(tx, &entry.path).await?);
@@ -54,10 +58,13 @@ pub(crate) async fn vacate(tx: &mut TreeTx, entry: &Entry) -> Result<()> {
     Ok(())
 }
 
-/// Resumes the links whose files have returned in time. It runs before each commit, so it covers every way to create a file.
+/// Resumes the suspended links whose files have returned in time. This runs before each commit that
+/// adds a version, so it covers every way to create a file.
 pub(crate) async fn resume_saved(tx: &mut TreeTx) -> Result<()> {
     if tx.counters.saves_until > tx.now {
-        // The time of a transaction is from before its wait for the lock, so an end can be a little more than a minute away.
+        // Allow twice `SAVE_TIME`. `tx.now` was read before this transaction waited for its lock,
+        // so a link that was suspended during the wait can end a little more than a minute after
+        // it.
         db::shares::resume(tx, 2 * SAVE_TIME).await?;
     }
     Ok(())

@@ -1,6 +1,8 @@
-//! Copies, moves, and deletes a file, or a folder with everything in it. That is atomic, and touches no chunk.
+//! Copies, moves, and deletes a file, or a folder with everything in it. Each operation is atomic,
+//! and touches no chunks.
 //!
-//! All checks come before the first change, because work that is rolled back takes the writer's time and costs no quota.
+//! All checks run before the first change. Work that is rolled back costs no quota, so a user could
+//! otherwise keep the database busy for free.
 
 use crate::db::files::Extent;
 use crate::db::{self, TreeTx};
@@ -10,7 +12,8 @@ use crate::locking::{self, Access};
 use crate::path::{FilePath, MAX_PATH};
 use crate::{files, quota, sharing};
 
-/// The most entries that one transaction changes. With SQLite, all other writes wait meanwhile.
+/// The maximum number of entries that one transaction can change. With SQLite, all other writes
+/// have to wait for that transaction.
 pub(crate) const MAX_ENTRIES: usize = 100_000;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -50,7 +53,7 @@ impl<'a> Deletion<'a> {
     }
 }
 
-/// Fails if a transfer would have to read what it writes.
+/// Fails if the two paths are equal, or if one is inside the other.
 pub(crate) fn check_disjoint(from: &FilePath, to: &FilePath) -> Result<()> {
     if from.contains(to) || to.contains(from) {
         return Err(Error::forbidden("The source and the destination contain each other."));
@@ -76,7 +79,9 @@ pub(crate) async fn transfer(
         copy.fees + copy.properties
     };
 
-    // Editors save by moving a new file onto the old one. That is a new version, which keeps the link and the lock.
+    // When a file replaces a file, add a new version instead of deleting the old file first.
+    // Editors save by moving a new file onto the old one, and the path should keep its share link
+    // and its lock.
     let mut old_deletion = None;
     let mut freed = 0;
     match occupant {

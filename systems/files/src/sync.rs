@@ -11,11 +11,12 @@ use crate::error::{Error, Result};
 use crate::ids::Version;
 use crate::tree::Tree;
 
-/// Less than the 30 s after which servers and proxies time out.
+/// How long a long poll waits for changes, which is less than the 30 s after which servers and
+/// proxies time out.
 const MAX_WAIT: Duration = Duration::from_secs(25);
 
-/// Returns the cursor of a device that has seen a version. It contains the epoch, because a restored backup gives out
-/// the same numbers again.
+/// Returns the cursor for a device that has seen all changes up to `seen`. It includes the epoch,
+/// because version numbers are reused after a backup is restored.
 pub(crate) fn cursor(app: &App, seen: Version) -> String {
     format!("{}-{seen}", app.policy.epoch)
 }
@@ -29,18 +30,20 @@ pub(crate) fn parse_cursor(app: &App, cursor: &str) -> Result<Version> {
     }
 }
 
-/// Returns the next changes after a version. Returns none if nothing happens for some time, or if the node stops.
+/// Waits for changes after the version `seen`, and returns them. Returns an empty list after
+/// [`MAX_WAIT`], or when the node shuts down.
 pub(crate) async fn wait_for_changes(tree: &Tree, seen: Version) -> Result<Vec<Entry>> {
     let App { db, changes, shutdown, .. } = &*tree.app;
     let deadline = Instant::now() + MAX_WAIT;
 
-    // Watches before the read, so that a change between the two is not missed.
+    // Start watching before the first read, or we could miss a change that happens between the two.
     let mut watch = changes.watch(tree.owner.clone());
     let mut is_over = false;
     loop {
         let versions = db::versions::after(db, &tree.owner, seen).await?;
 
-        // Checks after the read, so that a purge between the two is not missed.
+        // Validate the cursor after reading the versions. If we did it first, a deletion record
+        // could be purged in between, and the device would silently miss that deletion.
         let counters = db::owners::counters(db, &tree.owner).await?;
         if !(counters.floor..=counters.latest).contains(&seen) {
             return Err(Error::StaleCursor);

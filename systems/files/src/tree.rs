@@ -19,7 +19,7 @@ use crate::sharing;
 pub(crate) struct Tree {
     pub(crate) app: Arc<App>,
     pub(crate) owner: Owner,
-    /// The link through which the request has come.
+    /// The share link through which the request came, or `None` for the owner's own requests.
     link: Option<LinkToken>,
     client: Client,
 }
@@ -40,12 +40,14 @@ impl Tree {
         self.link.is_some()
     }
 
-    /// Charges `work` to the share of the request's client, even if another task runs it, as for a response body.
+    /// Makes `work` count against the fair share of the request's client, even if another task runs
+    /// it, as happens for a streamed response body.
     pub(crate) fn on_behalf<F: Future>(&self, work: F) -> impl Future<Output = F::Output> + use<F> {
         self.client.clone().scope(work)
     }
 
-    /// Waits for a permit of the owner in `own`. Visitors have a separate bulkhead instead.
+    /// Waits for one of the owner's permits in the bulkhead `own`. Requests through a share link
+    /// use the `visits` bulkhead instead.
     pub(crate) async fn permit(&self, own: &Bulkhead) -> Result<BulkheadPermit> {
         let bulkhead = if self.is_visitor() { &self.app.limits.visits } else { own };
         Ok(bulkhead.for_key(&self.owner).acquire_async().await?)
@@ -64,7 +66,7 @@ impl Tree {
         self.read(db::files::children(&self.app.db, &self.owner, folder, after)).await
     }
 
-    /// Like [`children`](Self::children), but with all levels.
+    /// Like [`children`](Self::children), but includes subfolders at any depth.
     pub(crate) async fn descendants(
         &self,
         folder: &FilePath,
@@ -73,7 +75,9 @@ impl Tree {
         self.read(db::files::descendants(&self.app.db, &self.owner, folder, after)).await
     }
 
-    /// Checks the link after each read. A visitor can stall a request until other files have taken the shared path.
+    /// Runs a query for entries, and then checks that the request's share link, if any, still
+    /// exists. Otherwise, a visitor could stall a request until private files have taken over the
+    /// shared path, and then read those.
     async fn read(
         &self,
         entries: impl Future<Output = Result<Vec<Entry>, DbError>>,
@@ -92,7 +96,7 @@ impl Tree {
         Ok(db::locks::list(&self.app.db, &self.owner).await?)
     }
 
-    /// Waits for the turn of this tree, and begins a transaction.
+    /// Waits for one of the owner's write permits, and begins a transaction.
     pub(crate) async fn begin(&self) -> Result<TreeTx> {
         let App { db, policy, limits, .. } = &*self.app;
         let turn = limits.writes.for_key(&self.owner).acquire_async().await?;

@@ -1,8 +1,8 @@
 //! Receives a whole file from a client that knows nothing about chunks.
 //!
-//! A small file takes one transaction. A large one is chunked and stored while it arrives, and a last transaction makes
-//! it a version. If the upload fails or is canceled, its chunks are released, so it leaves neither objects nor used
-//! quota.
+//! A small file is stored in one transaction. A large one is split into chunks that are stored as
+//! they arrive, and a final transaction turns them into a version. If the upload fails or is
+//! canceled, its chunks are released, so it leaves behind neither objects nor used quota.
 
 use std::collections::BTreeMap;
 use std::mem;
@@ -91,12 +91,13 @@ impl NewFile<'_> {
         self.save(&upload.tree, tx, old, content).await
     }
 
-    /// Rejects an upload that cannot succeed before the client sends its body.
+    /// Runs the checks before the client sends the body, to reject a doomed upload early.
     async fn check_early(&self, tree: &Tree) -> Result<()> {
         let mut tx = tree.begin().await?;
         let old = self.check(&mut tx).await?;
 
-        // A new version may share all chunks of the old one.
+        // Do not count the size of the file being replaced, because the new version may share all
+        // of its chunks.
         let shared = old.map_or(0, |old| old.size);
         quota::check(&tx, self.size.unwrap_or(0).saturating_sub(shared))
     }
@@ -127,7 +128,8 @@ impl NewFile<'_> {
     }
 }
 
-/// Returns a body of at most `limit` bytes. It is copied, because a body can arrive in millions of tiny frames.
+/// Reads a body of at most `limit` bytes. It copies the frames into one buffer instead of keeping
+/// them, because a body can arrive in millions of tiny frames.
 pub(crate) async fn read_all(body: Body, limit: usize) -> Result<Bytes> {
     let mut body = body.into_data_stream();
     let mut all = Vec::new();
@@ -145,7 +147,8 @@ fn incomplete() -> Error {
     Error::invalid("body", "all bytes that were announced")
 }
 
-/// Splits a stream into chunks, and stores them. Dropping it discards them.
+/// A running upload, which splits a stream into chunks and stores them. Dropping it releases those
+/// chunks.
 struct Upload {
     tree: Tree,
     id: UploadId,
@@ -155,7 +158,7 @@ struct Upload {
     /// The hashes of the stored chunks by their position.
     hashes: BTreeMap<usize, Hash>,
     has_holds: bool,
-    /// When the oldest hold began, or was extended.
+    /// When the upload's holds were last extended, or when the upload began.
     held_since: Instant,
 }
 
@@ -199,7 +202,8 @@ impl Upload {
         Ok(mem::take(&mut self.hashes).into_values().collect())
     }
 
-    /// Begins to store the first chunk of the buffer, and moves the rest to the next buffer.
+    /// Cuts the first chunk off the buffer, and spawns a task that stores it. The remaining bytes
+    /// move to the next buffer.
     async fn cut(&mut self) -> Result<()> {
         let position = self.hashes.len() + self.running.len();
         check_count(position + 1)?;
@@ -207,7 +211,9 @@ impl Upload {
         let full = mem::take(&mut self.buffer);
         let (end, mut full) = spawn_blocking(|| (first_chunk(&full), full)).await?;
 
-        // Buffers are reused. New ones would be spread over the arenas of the allocator, which keep them.
+        // If the maximum number of chunks is being stored, wait for one to finish, and reuse its
+        // buffer. Allocating a new buffer for each chunk would spread them over the allocator's
+        // arenas, which hold on to the memory.
         let used = if self.running.len() < CONCURRENCY { None } else { self.join_next().await? };
         self.buffer = used.and_then(|chunk| chunk.try_into_mut().ok()).unwrap_or_default();
         self.buffer.clear();
@@ -237,7 +243,8 @@ impl Upload {
         Ok(Some(chunk))
     }
 
-    /// On a slow connection, an upload can take longer than its first holds would last.
+    /// Extends the upload's holds once half of their lifetime has passed. Otherwise, the first
+    /// chunks of a very slow upload could expire before it finishes.
     async fn extend_holds(&mut self) -> Result<()> {
         if self.has_holds && self.held_since.elapsed() > self.tree.app.policy.keep_uploads / 2 {
             self.held_since = Instant::now();
@@ -248,7 +255,8 @@ impl Upload {
         Ok(())
     }
 
-    /// Starts a task that releases the chunks. If it fails, they stay visible as an unfinished upload.
+    /// Spawns a task that releases the upload's chunks. If that fails, the owner still sees them as
+    /// an unfinished upload.
     fn discard(&mut self) -> Option<JoinHandle<()>> {
         if !mem::take(&mut self.has_holds) {
             return None;
@@ -260,7 +268,8 @@ impl Upload {
         let mut running = mem::take(&mut self.running);
         let discard = self.tree.on_behalf(async move {
             let _permit = permit;
-            // A chunk that is still being stored would add its hold afterward.
+            // Wait for the chunks that are still being stored, or they would add their holds after
+            // the cleanup.
             while running.join_next().await.is_some() {}
             if let Err(error) = dedup::discard(&tree, Holds::Of(&id)).await {
                 tracing::warn!(%error, "cannot release the chunks of a failed upload");

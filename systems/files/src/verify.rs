@@ -1,4 +1,4 @@
-//! The option `--verify`.
+//! The `--verify` option.
 
 use std::collections::BTreeSet;
 
@@ -21,7 +21,8 @@ pub async fn verify(options: &Options) -> Result<(), common::Error> {
     let mut page = db::chunks::list(&app.db, None).await?;
     while !page.is_empty() {
         for Listed { owner, is_damaged: was_damaged, chunk } in &page {
-            // A bad sector gives an error instead of wrong bytes. If the error passes, the next run clears the mark.
+            // Count any read error as damage, because a bad sector causes an error instead of wrong
+            // bytes. If the error was temporary, the next run clears the mark.
             let is_damaged = download::read(&app.objects, chunk).await.is_err();
             if is_damaged != *was_damaged {
                 db::chunks::set_damaged(&app.db, owner, chunk, is_damaged).await?;

@@ -33,14 +33,15 @@ pub(super) fn parse(request: &Parts, mount: &Mount, target: &FilePath) -> Result
     })
 }
 
-/// A line that is not ASCII matches no tag.
+/// Parses a header with a list of entity tags, and returns `None` if it is absent. A line that is
+/// not ASCII becomes an empty tag, which matches nothing.
 fn tags(headers: &HeaderMap, name: HeaderName) -> Option<Vec<Tag>> {
     let lines = headers.get_all(name).into_iter().map(|line| line.to_str().unwrap_or_default());
     let tags: Vec<_> = lines.flat_map(|line| line.split(',')).map(tag).collect();
     (!tags.is_empty()).then_some(tags)
 }
 
-/// Also accepts a tag without its quotes, as the JSON of the API shows it.
+/// Parses an entity tag. The quotes are optional, because our JSON API returns tags without them.
 fn tag(text: &str) -> Tag {
     let unquoted = |text: &str| text.trim_matches('"').to_owned();
     match text.trim() {
@@ -52,12 +53,12 @@ fn tag(text: &str) -> Tag {
     }
 }
 
-/// RFC 9110 requires that an invalid date be ignored.
+/// Parses a date header. An invalid date returns `None`, because RFC 9110 requires us to ignore it.
 fn date(headers: &HeaderMap, name: HeaderName) -> Option<SystemTime> {
     httpdate::parse_http_date(headers.get(name)?.to_str().ok()?).ok()
 }
 
-/// Parses the grammar of RFC 4918, section 10.4.2.
+/// Parses WebDAV's `If` header (RFC 4918, section 10.4.2).
 fn parse_if(mut rest: &str, mount: &Mount, target: &FilePath) -> Option<Vec<List>> {
     let mut lists = Vec::new();
     let mut resource = Some(target.clone());

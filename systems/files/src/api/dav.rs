@@ -1,7 +1,8 @@
 //! WebDAV, with classes 1, 2, and 3 of RFC 4918.
 //!
-//! Each request that changes something is one transaction, which also checks its conditions and locks. A library would
-//! copy and delete a folder entry by entry, and check before the change instead of within it.
+//! Each request that changes something runs as one transaction, which also checks the request's
+//! conditions and locks. That is why we do not use a WebDAV library: it would copy and delete a
+//! folder entry by entry, and run the checks before the change instead of atomically with it.
 
 mod headers;
 mod locks;
@@ -29,7 +30,7 @@ use crate::preconditions::{Preconditions, Verdict};
 use crate::subtrees::Transfer;
 use crate::tree::Tree;
 
-/// A request without its body.
+/// A WebDAV request with its tree and its parsed path and preconditions, but without its body.
 struct Dav {
     tree: Tree,
     mount: Mount,
@@ -71,7 +72,8 @@ pub(super) fn error_response(error: Error) -> Response {
         return xml::error(StatusCode::LOCKED, "lock-token-submitted", Some(&url));
     }
 
-    // HTTP and WebDAV prescribe 400 for an invalid header or body.
+    // Our JSON API reports invalid input with 422, but HTTP and WebDAV prescribe 400 for an invalid
+    // header or body.
     let mut problem = Problem::from(error);
     if problem.status == StatusCode::UNPROCESSABLE_ENTITY {
         problem.status = StatusCode::BAD_REQUEST;
@@ -82,7 +84,7 @@ pub(super) fn error_response(error: Error) -> Response {
 impl Dav {
     fn options(&self) -> Response {
         let classes = if self.tree.is_visitor() { "1, 3" } else { "1, 2, 3" };
-        // Office opens a file for writing only with the last header.
+        // Microsoft Office only opens a file for writing if it sees the `MS-Author-Via` header.
         [
             ("allow", self.methods().join(", ")),
             ("dav", classes.into()),
@@ -98,7 +100,9 @@ impl Dav {
             return files::send(tree, entry, preconditions, head).await;
         }
 
-        // A folder keeps its time when its content changes, so that time must not validate a listing.
+        // Send 304 only for `If-None-Match`, and never for `If-Modified-Since`. A folder's
+        // modification time does not change with its content, so it cannot show that a listing is
+        // still current.
         if preconditions.check_read(tree, &entry).await? == Verdict::NotModified
             && preconditions.if_none_match.is_some()
         {
@@ -138,8 +142,9 @@ impl Dav {
         ([(ALLOW, others.join(", "))], error).into_response()
     }
 
-    /// Returns the URL of the target as the client has spelled it, without a trailing slash. Clients look for that in a
-    /// response, and it may be in a different Unicode normalization form than the stored name.
+    /// Returns the target's URL as the client spelled it, without a trailing slash. Clients look
+    /// for their own spelling in the response, and the stored name may be in a different Unicode
+    /// normalization form.
     fn href(&self) -> String {
         let names = self.head.uri.path().split('/').filter(|name| !name.is_empty());
         let names = names.map(|name| percent_decode_str(name).decode_utf8_lossy());

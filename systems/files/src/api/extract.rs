@@ -15,7 +15,7 @@ use crate::path::FilePath;
 use crate::preconditions::Preconditions;
 use crate::tree::Tree;
 
-/// Extracts the tree of the account.
+/// Extracts the tree of the authenticated account.
 impl FromRequestParts<Arc<App>> for Tree {
     type Rejection = AccountError;
 

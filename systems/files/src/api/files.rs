@@ -20,7 +20,8 @@ use crate::preconditions::{Preconditions, Verdict};
 use crate::tree::Tree;
 use crate::{conflicts, db, download, sync};
 
-/// Names the last entry of the previous page.
+/// The query string of a folder listing, in which `after` names the last entry of the previous
+/// page.
 #[derive(Default, Deserialize)]
 pub(super) struct After {
     #[serde(default)]
@@ -52,7 +53,8 @@ pub(super) async fn list(
     path: FilePath,
     Query(after): Query<After>,
 ) -> Result<Json<Value>> {
-    // The cursor comes first, so that it is never newer than the entries.
+    // Read the cursor before the entries. If the cursor were newer than the entries, the client
+    // would never learn of the changes in between.
     let counters = db::owners::counters(&tree.app.db, &tree.owner).await?;
     if !tree.get(&path).await?.is_folder() {
         return Err(Error::NotFound);
@@ -111,7 +113,8 @@ pub(super) async fn send(
         );
     }
 
-    // `Download` must not evaluate the other conditions again. Only `GET` has ranges, and an empty file has none.
+    // Pass only the range headers to `Download`, so that it does not evaluate the other
+    // preconditions again. Ranges only apply to a `GET` of a file that is not empty.
     let has_ranges = request.method == Method::GET && file.size > 0;
     let mut range_headers = HeaderMap::new();
     for name in [RANGE, IF_RANGE].into_iter().filter(|_| has_ranges) {

@@ -1,4 +1,5 @@
-//! Translates between URLs and paths. No URL can escape its mount (path traversal).
+//! Translates between URLs and paths, and makes sure that no URL escapes its mount (path
+//! traversal).
 
 use percent_encoding::percent_decode_str;
 
@@ -8,7 +9,7 @@ use crate::path::FilePath;
 
 pub(super) const DAV: &str = "/dav";
 
-/// A part of a tree that appears below a URL.
+/// A mapping from a URL prefix, such as `/dav` or a share link, to a path in a user's tree.
 #[derive(Clone)]
 pub(super) struct Mount {
     prefix: String,

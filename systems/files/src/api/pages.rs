@@ -1,4 +1,4 @@
-//! The page of the owner, and the plain pages for folders and errors.
+//! The web app for signed-in users, and the plain HTML pages for folder listings and errors.
 
 use std::fmt::Write;
 

@@ -1,5 +1,6 @@
-//! An upload in three steps: ask which chunks are missing, send them in any order, and save their list. To resume, a
-//! client starts over.
+//! Chunked uploads, which take three steps: ask which chunks are missing, send those in any order,
+//! and save the file's list of chunks. To resume an upload, a client simply starts again at the
+//! first step.
 
 use axum::Json;
 use axum::body::Body;
@@ -28,7 +29,7 @@ pub(super) const MAX_JSON: usize = 2_000_000;
 #[serde(deny_unknown_fields)]
 struct NewVersion {
     chunks: Vec<Hash>,
-    /// The `etag` of the version that the device has edited. A new file has none.
+    /// The `etag` of the version that the device has edited, or `None` for a new file.
     base: Option<ContentId>,
     modified: Option<i64>,
 }
@@ -75,7 +76,7 @@ pub(super) async fn save(
     Ok(Json(saved))
 }
 
-/// Shows the part of the quota that [`discard`] would release.
+/// Reports the chunks of unfinished uploads, and how much quota [`discard`] would release.
 pub(super) async fn unfinished(tree: Tree) -> Result<Json<Value>> {
     let (chunks, bytes) = db::holds::unfinished(&tree.app.db, &tree.owner).await?;
     Ok(Json(json!({ "chunks": chunks, "used": bytes + chunks * quota::ROW })))
@@ -86,7 +87,8 @@ pub(super) async fn discard(tree: Tree) -> Result<StatusCode> {
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// A list of chunks can be large. An extractor would read it before the request has its permit.
+/// Reads a JSON body. We do not use an extractor, because it would read a large list of chunks into
+/// memory before the request has its bulkhead permit.
 async fn read_json<T: DeserializeOwned>(body: Body) -> Result<T> {
     let body = read_all(body, MAX_JSON).await?;
     serde_json::from_slice(&body).map_err(|error| problem::invalid_json(&error).into())

@@ -12,7 +12,8 @@ use crate::path::FilePath;
 use crate::tree::Tree;
 use crate::{db, history};
 
-/// A misspelled field must not turn the purge of one version into a purge of all versions.
+/// A query string that selects one version. Unknown fields are rejected, so that a typo cannot turn
+/// the purge of one version into a purge of all versions.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct VersionQuery {

@@ -27,7 +27,7 @@ pub(crate) struct Status {
 
 db::from_row!(Status { hash, size, object, is_released, keep_until });
 
-/// Returns false if the owner has a chunk with this hash.
+/// Inserts a chunk. Returns false if the owner already has a chunk with this hash.
 pub(crate) async fn insert(tx: &mut TreeTx, chunk: &Chunk) -> Result<bool> {
     let Chunk { hash, size, object, inline } = chunk;
     let insert = sql!(
@@ -46,10 +46,12 @@ pub(crate) async fn exists(tx: &mut TreeTx, hash: &Hash) -> Result<bool> {
     tx.one(sql!("select count(*) from chunks where owner = :owner and hash = :hash", hash)).await
 }
 
-/// Returns the chunks that a new version can rely on.
+/// Returns those of the given chunks that a new version can safely use without uploading them
+/// again.
 ///
-/// In a restored backup, the object of an unused chunk may be gone. So such a chunk only counts in its own epoch, and
-/// while it has not expired.
+/// After a backup is restored, the object of a chunk that no version uses may already have been
+/// deleted. So such a chunk is usable only if it was last confirmed in the current epoch, and has
+/// not expired.
 pub(crate) async fn usable(tx: &mut TreeTx, hashes: &[Hash]) -> Result<Vec<Status>> {
     let select = sql!(
         concat!(
@@ -65,7 +67,8 @@ pub(crate) async fn usable(tx: &mut TreeTx, hashes: &[Hash]) -> Result<Vec<Statu
     tx.all(select).await
 }
 
-/// Marks usable chunks as needed.
+/// Marks chunks that [`usable`] has returned as needed again, and as confirmed in the current
+/// epoch.
 pub(crate) async fn revive(tx: &mut TreeTx, hashes: impl Iterator<Item = &Hash>) -> Result<()> {
     let update = sql!(
         "update chunks set is_released = 0, epoch = :epoch
@@ -76,7 +79,9 @@ pub(crate) async fn revive(tx: &mut TreeTx, hashes: impl Iterator<Item = &Hash>)
     tx.execute(update).await.map(drop)
 }
 
-/// Keeps the objects of chunks that have lost their last version. An inline chunk is in each backup anyway.
+/// Extends `keep_until` for those of the given chunks that no version uses anymore, because
+/// database backups still refer to their objects. Inline chunks are skipped, because a backup
+/// contains their data.
 pub(crate) async fn keep_for_backups(tx: &mut TreeTx, hashes: &[Hash]) -> Result<()> {
     let update = sql!(
         concat!(
@@ -90,7 +95,8 @@ pub(crate) async fn keep_for_backups(tx: &mut TreeTx, hashes: &[Hash]) -> Result
     tx.execute(update).await.map(drop)
 }
 
-/// Releases those of the chunks that no version and no upload needs, and returns their sizes.
+/// Marks those of the given chunks that no version or upload needs as released, and returns their
+/// sizes.
 pub(crate) async fn release(tx: &mut TreeTx, hashes: &[Hash]) -> Result<Vec<u64>> {
     tx.all(sql!(
         concat!(
@@ -125,7 +131,8 @@ pub(crate) async fn delete(tx: &mut TreeTx, hashes: &[Hash]) -> Result<Vec<Statu
     .await
 }
 
-/// Does nothing if an upload has replaced the object meanwhile.
+/// Sets or clears a chunk's `is_damaged` flag, unless an upload has replaced its object in the
+/// meantime.
 pub(crate) async fn set_damaged(
     db: &Db,
     owner: &Owner,
@@ -143,7 +150,7 @@ pub(crate) async fn set_damaged(
     db.execute(update).await.map(drop)
 }
 
-/// A chunk of any user.
+/// A chunk together with its owner, as returned by [`list`].
 pub(crate) struct Listed {
     pub(crate) owner: Owner,
     pub(crate) is_damaged: bool,

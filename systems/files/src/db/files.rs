@@ -26,9 +26,9 @@ pub(crate) struct Extent {
     pub(crate) entries: usize,
     pub(crate) longest_path: usize,
     pub(crate) newest: Version,
-    /// The cost of one more version of each entry.
+    /// The quota that adding one version for each entry would cost.
     pub(crate) fees: u64,
-    /// The cost of all properties.
+    /// The quota that the properties of all entries cost.
     pub(crate) properties: u64,
 }
 
@@ -73,7 +73,7 @@ pub(crate) async fn children(
     .await
 }
 
-/// Like [`children`], but with all levels.
+/// Like [`children`], but includes subfolders at any depth.
 pub(crate) async fn descendants(
     db: &Db,
     owner: &Owner,
@@ -122,7 +122,8 @@ pub(crate) async fn set_properties(
     tx.execute(update).await.map(drop)
 }
 
-/// Measures up to `limit` entries of an existing subtree, as if its path were `to`.
+/// Measures up to `limit` entries of the subtree at `path`. Path lengths and costs are computed as
+/// if the subtree were at `to`.
 pub(crate) async fn measure(
     tx: &mut TreeTx,
     path: &FilePath,
@@ -148,7 +149,8 @@ pub(crate) async fn measure(
     .await
 }
 
-/// Copies a subtree, and numbers the copies after the latest version. Returns their number.
+/// Copies a subtree, and gives the copies the next version numbers. Returns how many entries were
+/// copied.
 pub(crate) async fn copy(tx: &mut TreeTx, path: &FilePath, to: &FilePath) -> Result<u64> {
     let insert = sql!(
         concat!(

@@ -1,4 +1,4 @@
-//! The chunks that unfinished uploads rely on.
+//! Holds, which keep the chunks of unfinished uploads from being garbage collected.
 
 use common::db::{self, Db, sql};
 
@@ -43,7 +43,7 @@ pub(crate) async fn extend(tx: &mut TreeTx, upload: &UploadId) -> Result<()> {
     tx.execute(update).await.map(drop)
 }
 
-/// Ends the holds of an upload for chunks that a version now uses.
+/// Removes an upload's holds on chunks that a version now uses, so that they no longer need a hold.
 pub(crate) async fn settle(tx: &mut TreeTx, upload: &UploadId, hashes: &[Hash]) -> Result<()> {
     let delete = sql!(
         "delete from holds where owner = :owner and hash in :hashes and upload = :upload",
@@ -75,7 +75,7 @@ pub(crate) async fn delete(tx: &mut TreeTx, holds: Holds<'_>) -> Result<Vec<Hash
     tx.all(delete.bind("limit", &BATCH)).await
 }
 
-/// Returns the number and the bytes of the chunks that only unfinished uploads need.
+/// Returns the number and total size of the chunks that only unfinished uploads need.
 pub(crate) async fn unfinished(db: &Db, owner: &Owner) -> Result<(u64, u64)> {
     db.one(sql!(
         concat!(

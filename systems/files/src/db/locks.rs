@@ -9,7 +9,8 @@ use crate::path::FilePath;
 
 db::from_row!(Lock { token, path, is_shared, is_deep, holder, timeout });
 
-/// Selects the active locks. A lock that ends in more than an hour was made while the clock was wrong.
+/// Builds the query for an owner's active locks. It ignores locks that expire more than an hour
+/// from now, because those can only have been created while the clock was wrong.
 pub(super) fn select(owner: &Owner) -> Sql {
     sql!(
         "select token, path, shared as is_shared, deep as is_deep, holder, greatest(expires - now_ms(), 0) as timeout

@@ -1,5 +1,6 @@
-//! Objects that belong to no chunk. A row here exists before an object is written, and until it is deleted, so a crash
-//! leaves no orphaned object.
+//! Objects that belong to no chunk, because they are being written or deleted. We add a row before
+//! writing an object, and keep one until an object's deletion is done, so a crash leaves no
+//! orphaned objects.
 
 use common::db::{self, Db, sql};
 
@@ -19,20 +20,23 @@ pub(crate) async fn insert(
     tx.execute(insert).await.map(drop)
 }
 
-/// Hands an object over to a chunk. Returns false if its deletion has begun.
+/// Removes an object's row, because a chunk now owns the object. Returns false if its deletion has
+/// already begun.
 pub(crate) async fn adopt(tx: &mut TreeTx, object: &ObjectName) -> Result<bool> {
     let delete =
         sql!("delete from loose_objects where object = :object and delete_after > 0", object);
     Ok(tx.execute(delete).await? == 1)
 }
 
-/// Begins the deletion of an object. Returns false if a chunk has adopted it.
+/// Marks an object for deletion, so that no chunk can adopt it anymore. Returns false if a chunk
+/// already has.
 pub(crate) async fn condemn(db: &Db, object: &ObjectName) -> Result<bool> {
     let update = sql!("update loose_objects set delete_after = 0 where object = :object", object);
     Ok(db.execute(update).await? == 1)
 }
 
-/// Begins the deletion of some objects that are due and whose names follow `after`. Returns them.
+/// Marks up to `limit` objects for deletion, and returns them. It picks objects that are due, and
+/// whose names sort after `after`.
 pub(crate) async fn condemn_due(
     db: &Db,
     after: &ObjectName,

@@ -1,4 +1,4 @@
-//! One row for each user, which is also the lock of their tree.
+//! One row of counters for each user. Locking that row locks the user's whole tree.
 
 use common::db::{self, Db, FromRow, Row, Tx, sql};
 
@@ -12,11 +12,13 @@ pub(crate) struct Counters {
     pub(crate) floor: Version,
     /// The bytes that count toward the quota.
     pub(crate) used: u64,
-    /// What the released chunks would cost.
+    /// What the released chunks that still await deletion would cost if they counted toward the
+    /// quota.
     pub(crate) retained: u64,
-    /// No lock lasts beyond this time.
+    /// The time by which all locks expire. After it, writes need not read the `locks` table.
     pub(crate) locks_until: i64,
-    /// No link waits for its file beyond this time.
+    /// The time by which all suspended share links expire. After it, writes need not check for
+    /// links to resume.
     pub(crate) saves_until: i64,
 }
 
@@ -38,7 +40,8 @@ pub(crate) async fn counters(db: &Db, owner: &Owner) -> Result<Counters> {
     Ok(db.optional(select).await?.unwrap_or_default())
 }
 
-/// Locks the row, and returns it with the current time.
+/// Locks an owner's row, which is created if necessary. Returns its counters and the database's
+/// current time.
 pub(super) async fn lock(tx: &mut Tx, owner: &Owner) -> Result<(Counters, i64)> {
     let upsert = sql!(
         "insert into owners(owner) values (:owner) on conflict(owner) do update set seq = owners.seq
@@ -66,7 +69,8 @@ pub(super) async fn update(tx: &mut Tx, owner: &Owner, counters: Counters) -> Re
     tx.execute(update).await.map(drop)
 }
 
-/// Returns the users who have expired holds, expired released chunks, or too many released chunks.
+/// Returns the users who have expired holds, expired released chunks, or more than `max_retained`
+/// bytes of released chunks.
 pub(crate) async fn with_garbage(db: &Db, max_retained: u64) -> Result<Vec<Owner>> {
     db.all(sql!(
         "select owner from owners where retained > :max_retained

@@ -1,4 +1,5 @@
-//! The list of chunks of each content. Copies and restored versions share these rows.
+//! The list of chunks that makes up each file content. Copies and restored versions share these
+//! rows.
 
 use std::ops::Range;
 
@@ -23,7 +24,8 @@ impl FromRow for Part {
     }
 }
 
-/// Stores pairs of a chunk and the offset after its last byte. Returns the number of new rows.
+/// Stores a content's parts, each given as a chunk's hash and the offset after its last byte.
+/// Returns the number of new rows.
 pub(crate) async fn insert(
     tx: &mut TreeTx,
     content: &ContentId,
@@ -45,7 +47,8 @@ pub(crate) async fn exists(tx: &mut TreeTx, content: &ContentId) -> Result<bool>
     .await
 }
 
-/// Deletes those of the contents that no version uses. Returns the chunk of each deleted row.
+/// Deletes the parts of those `contents` that no version uses. Returns the chunk hash of each
+/// deleted row.
 pub(crate) async fn delete_unused(
     tx: &mut TreeTx,
     contents: impl Iterator<Item = &ContentId>,
@@ -59,7 +62,8 @@ pub(crate) async fn delete_unused(
     .await
 }
 
-/// Returns the next parts of a content, from the one that contains the first byte of `range`.
+/// Returns up to 32 parts of a content that overlap `range`, starting with the part that contains
+/// its first byte.
 pub(crate) async fn page(
     db: &Db,
     owner: &Owner,

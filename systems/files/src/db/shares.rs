@@ -1,4 +1,5 @@
-//! Share links. While `ends` is set, a link waits for its file to return, and does not work.
+//! Share links. A link whose `ends` column is set is suspended: it does not work unless a file
+//! returns to its path before that time.
 
 use std::time::Duration;
 
@@ -23,7 +24,8 @@ pub(crate) async fn list(db: &Db, owner: &Owner) -> Result<Vec<Share>> {
     .await
 }
 
-/// Finds no link of a disabled account, so that an operator can stop abuse.
+/// Returns the owner and the path of an active link. Links of disabled accounts are not found, so
+/// that an operator can stop abuse.
 pub(crate) async fn find(db: &Db, token: &LinkToken) -> Result<Option<(Owner, FilePath)>> {
     db.optional(sql!(
         "select owner, path from shares join accounts on accounts.name = owner
@@ -33,7 +35,7 @@ pub(crate) async fn find(db: &Db, token: &LinkToken) -> Result<Option<(Owner, Fi
     .await
 }
 
-/// Returns the link of a path, which is `token` if it has no active link.
+/// Returns a path's active link, or creates one with `token` if there is none.
 pub(crate) async fn upsert(tx: &mut TreeTx, path: &FilePath, token: &LinkToken) -> Result<Share> {
     tx.execute(sql!(
         "delete from shares where owner = :owner and (ends <= :now or ends is not null and path = :path)",
@@ -54,7 +56,7 @@ pub(crate) async fn count(tx: &mut TreeTx) -> Result<usize> {
     tx.one(sql!("select count(*) from shares where owner = :owner")).await
 }
 
-/// Returns false if the path has no link.
+/// Deletes a path's link. Returns false if it has none.
 pub(crate) async fn delete(tx: &mut TreeTx, path: &FilePath) -> Result<bool> {
     let delete = sql!("delete from shares where owner = :owner and path = :path", path);
     Ok(tx.execute(delete).await? == 1)
@@ -74,7 +76,8 @@ pub(crate) async fn suspend(tx: &mut TreeTx, path: &FilePath, ends: i64) -> Resu
     Ok(tx.execute(update).await? == 1)
 }
 
-/// Resumes the links whose files have returned in time. An end beyond `horizon` was set while the clock was wrong.
+/// Resumes the suspended links whose files have returned in time. Links that end more than
+/// `horizon` from now are not resumed, because they were suspended while the clock was wrong.
 pub(crate) async fn resume(tx: &mut TreeTx, horizon: Duration) -> Result<()> {
     let update = sql!(
         "update shares set ends = null where owner = :owner and ends - :now between 1 and :horizon

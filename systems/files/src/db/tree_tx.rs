@@ -11,14 +11,16 @@ use crate::ids::{LockToken, Owner, Version};
 use crate::lock::Lock;
 use crate::options::Policy;
 
-/// A transaction that locks the row of its owner until the commit. So the changes of a tree become visible in the order
-/// of their numbers, and what a change has checked stays true. Dropping it rolls it back.
+/// A transaction that locks its owner's row until the commit. A tree's changes therefore become
+/// visible in the order of their version numbers, and anything that the transaction has checked
+/// stays true. Dropping it rolls it back.
 pub(crate) struct TreeTx {
     pub(crate) owner: Owner,
     pub(crate) policy: Arc<Policy>,
-    /// By the clock of the database, so that one node with a wrong clock deletes nothing too early.
+    /// The current time by the database's clock, so that a node with a wrong clock cannot delete
+    /// anything too early.
     pub(crate) now: i64,
-    /// The commit stores them.
+    /// The owner's counters. Changes to them are written when the transaction commits.
     pub(crate) counters: Counters,
     /// The WebDAV locks that were active at the start.
     pub(crate) locks: Vec<Lock>,
@@ -70,7 +72,8 @@ impl TreeTx {
             owners::update(&mut self.tx, &self.owner, self.counters).await?;
         }
 
-        // The next writes of this owner can then join the same group commit.
+        // Release the permit before committing, so that this owner's next writes can join the same
+        // group commit.
         drop(self.turn);
         self.tx.commit().await
     }

@@ -1,4 +1,5 @@
-//! Each change of a path. This table is the history, and also the list of changes for devices.
+//! One row for each change to a path. This table is both the history and the change log from which
+//! devices sync.
 
 use common::db::{self, Db, sql};
 
@@ -18,7 +19,8 @@ macro_rules! columns {
     };
 }
 
-/// Selects the entries that existed at the version `:as_of`, and whose paths are free now.
+/// Expands to an SQL condition that matches the entries that existed at version `:as_of`, and whose
+/// paths are unoccupied now.
 macro_rules! is_missing {
     () => {
         " seq <= :as_of and kind in ('file', 'folder')
@@ -113,7 +115,7 @@ pub(super) fn insertion(owner: &Owner, entries: &[Entry]) -> db::Sql {
     )
 }
 
-/// Logs the current entries of a subtree, which were just created.
+/// Adds a version for each entry of a subtree that was just created.
 pub(crate) async fn log_created(tx: &mut TreeTx, path: &FilePath) -> Result<()> {
     let insert = concat!(
         "insert into versions(owner, seq, path, kind, content, size, modified, at)
@@ -123,8 +125,8 @@ pub(crate) async fn log_created(tx: &mut TreeTx, path: &FilePath) -> Result<()> 
     tx.execute(sql!(insert, path)).await.map(drop)
 }
 
-/// Logs the deletion of a subtree, and returns the number of its entries. The content of a folder comes before the
-/// folder, so that devices can follow in this order.
+/// Adds a deletion record for each entry of a subtree, and returns their number. A folder's content
+/// is logged before the folder itself, so that devices can apply the deletions in order.
 pub(crate) async fn log_deleted(tx: &mut TreeTx, path: &FilePath) -> Result<u64> {
     let insert = sql!(
         concat!(
@@ -165,7 +167,8 @@ pub(crate) async fn measure_missing(
     .await
 }
 
-/// Returns a page of the entries that a subtree had at a version, and that it lacks now. Folders precede their content.
+/// Returns a page of the entries that a subtree had at version `as_of`, but no longer has. Folders
+/// come before their content.
 pub(crate) async fn missing(
     tx: &mut TreeTx,
     path: &FilePath,

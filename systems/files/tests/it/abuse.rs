@@ -12,7 +12,7 @@ use crate::support::{Device, Site, bytes, database, each, hash, random, read_sta
 use crate::webdav::LOCK;
 
 #[tokio::test]
-async fn invalid_input_names_its_field_and_changes_nothing() {
+async fn invalid_input_gets_an_error_naming_the_field_and_changes_nothing() {
     let site = Site::start(&[]);
     let ada = site.device("ada").await;
     ada.save("/a/file", "text", None).await;
@@ -78,7 +78,8 @@ async fn clients_that_neither_read_nor_finish_only_block_their_own_account() {
     for _ in 0..8 {
         stuck.push(begin_download(&bob, "/dav/huge", "").await);
     }
-    // These are more than all users together may run. Each queue is filled before the server ends the stuck requests.
+    // Queue 257 more requests, which would exceed the node's total limit if they could all run.
+    // Fill each queue right after its stuck requests, before the server times those out.
     let downloads = fill_queue(&bob, "GET /dav/huge", "").await;
     for _ in 0..8 {
         stuck.push(bob.begin_put("/never", "content-length: 1000000\r\n").await);
@@ -95,7 +96,7 @@ async fn clients_that_neither_read_nor_finish_only_block_their_own_account() {
 }
 
 #[tokio::test]
-async fn ten_strangers_block_neither_a_link_nor_its_owner() {
+async fn stalled_downloads_from_ten_networks_block_neither_a_link_nor_its_owner() {
     let node = [start(&Data::new().with_objects(), &["--trust", "127.0.0.1"])];
     let bob = Device::of(&node, "bob").await;
     let chunk = random(1, 1_000_000);
@@ -117,7 +118,7 @@ async fn ten_strangers_block_neither_a_link_nor_its_owner() {
     assert_eq!(bob.get("/small").await, b"text");
 }
 
-/// Reads only the response headers.
+/// Starts a download, and reads only the response headers, so that the download stalls.
 async fn begin_download(device: &Device, url: &str, headers: &str) -> TcpStream {
     let mut connection = device.raw(&format!("GET {url}"), headers).await;
     assert_eq!(read_status(&mut connection).await, 200);
@@ -131,7 +132,7 @@ async fn listings_that_nobody_reads_block_neither_other_visitors_nor_other_users
     let ada = Device::of(&node, "ada").await;
     let bob = Device::of(&node, "bob").await;
     bob.save("/big/file", "text", None).await;
-    // A listing of this folder does not fit into the buffers of a connection.
+    // Add enough entries that a listing of the folder does not fit into a connection's buffers.
     let fill = sql!(
         "with recursive numbers(n) as (select 1 union all select n + 1 from numbers where n < 20000)
          insert into files select 'bob', 1, '/big/' || :name || n, 'folder', '', 0, 0, 0, '/big', '[]' from numbers",
@@ -157,7 +158,8 @@ async fn listings_that_nobody_reads_block_neither_other_visitors_nor_other_users
     ada.ok("PROPFIND /dav").await;
 }
 
-/// Sends one request more than a queue takes, and checks that the first response is a rejection.
+/// Sends one request more than a bulkhead's queue can hold (256), and checks that the first
+/// response is a 429.
 async fn fill_queue(device: &Device, line: &str, headers: &str) -> Vec<TcpStream> {
     let mut connections = join_all((0..257).map(|_| device.raw(line, headers))).await;
     let responses = connections.iter_mut().map(|connection| Box::pin(read_status(connection)));
@@ -172,7 +174,8 @@ async fn locks_links_and_the_work_of_one_request_are_bounded() {
     ada.save("/big/file", "text", None).await;
     ada.lock("/locked", "0").await;
 
-    // Unoptimized and on a busy machine, measuring such a folder can exceed the deadline of a statement.
+    // Create the oversized folder only in the long run. In a debug build on a busy machine,
+    // measuring it can exceed the statement timeout.
     let entries = if is_long() { 99_999 } else { 1 };
     let db = database(&site.data).await;
     for (count, insert) in [
@@ -224,10 +227,11 @@ async fn a_purge_of_many_long_files_needs_little_memory() {
 }
 
 #[tokio::test]
-async fn a_stop_answers_the_waiting_devices() {
+async fn a_graceful_shutdown_answers_pending_long_polls() {
     let node = start(&Data::new(), &[]);
     let ada = Device::of(slice::from_ref(&node), "ada").await;
-    // Two requests arrive together, so the response to the first shows that the server has the second.
+    // Pipeline the long poll behind a quick request. Once the quick one is answered, we know that
+    // the server has received the long poll.
     let wait = ada.head(&format!("GET /changes?since={}", ada.cursor().await), "");
     let mut waiting = ada.send(&(ada.head("HEAD /changes", "") + &wait)).await;
     assert_eq!(read_status(&mut waiting).await, 200);

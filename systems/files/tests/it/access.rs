@@ -6,9 +6,9 @@ use testing::status;
 use crate::support::{Site, bytes, each, hash, read_status, text};
 
 #[tokio::test]
-async fn a_second_user_gets_nothing_with_the_names_of_the_first() {
+async fn a_user_cannot_access_another_users_paths_or_versions() {
     let site = Site::start(&[]);
-    // Ada is an operator, which gives her no access either.
+    // The other user is Ada, to show that even an operator has no access to Bob's files.
     let owner = site.device("bob").await;
     let other = site.device("ada").await;
     let version = owner.save("/a/secret", "text", None).await["version"].clone();
@@ -48,7 +48,7 @@ async fn a_second_user_gets_nothing_with_the_names_of_the_first() {
 }
 
 #[tokio::test]
-async fn a_hash_gives_away_neither_a_chunk_nor_its_existence() {
+async fn knowing_a_hash_reveals_neither_another_users_chunk_nor_its_existence() {
     let site = Site::start(&[]);
     let ada = site.device("ada").await;
     let bob = site.device("bob").await;
@@ -66,6 +66,7 @@ async fn a_hash_gives_away_neither_a_chunk_nor_its_existence() {
         );
         assert_eq!(bob.missing(&hashes).await, hashes);
         bytes(bob.chunk(content)).await;
+        // Bob pays the full price either way: 6 bytes of content, and 512 for the row.
         assert_eq!(bob.used().await, used + 518);
     }
 
@@ -73,7 +74,7 @@ async fn a_hash_gives_away_neither_a_chunk_nor_its_existence() {
 }
 
 #[tokio::test]
-async fn no_path_and_no_destination_leaves_a_tree_or_a_shared_folder() {
+async fn path_traversal_cannot_escape_a_tree_or_a_shared_folder() {
     let site = Site::start(&[]);
     let ada = site.device("ada").await;
     for path in ["/open/file", "/opener/secret", "/secret"] {
@@ -150,14 +151,15 @@ async fn a_link_shares_a_file_or_folder_until_it_is_revoked() {
     ada.ok("DELETE /shares/private/open").await;
     assert_eq!(status(visit(format!("GET {folder}/file"))).await, 404);
     assert_eq!(each(&ada.json("GET /shares").await, "url"), [&file]);
-    // A later file with the same name is not shared.
+    // Deleting the parent folder ends the file's link, so a later file at the same path is not
+    // shared.
     ada.ok("DELETE /files/private").await;
     ada.save("/private/open/file", "secret", None).await;
     assert_eq!(status(visit(format!("GET {file}"))).await, 404);
 }
 
 #[tokio::test]
-async fn a_page_of_another_site_changes_nothing() {
+async fn cross_site_writes_are_rejected() {
     let site = Site::start(&[]);
     let ada = site.device("ada").await;
     ada.put("/file", "old").await;
@@ -184,7 +186,7 @@ async fn a_page_of_another_site_changes_nothing() {
 }
 
 #[tokio::test]
-async fn uploaded_pages_cannot_run() {
+async fn uploaded_html_and_scripts_are_served_as_sandboxed_attachments() {
     let site = Site::start(&[]);
     let ada = site.device("ada").await;
     for path in ["/a.html", "/a.svg", "/a.js"] {

@@ -10,9 +10,11 @@ use testing::{Data, client, installed, program, python};
 
 use crate::support::{Site, random, subdirectory};
 
-/// Runs rclone, for which `server:` is a WebDAV server. Returns its output.
+/// Runs rclone with the remote `server:` pointing to the WebDAV server at `url`, and returns its
+/// output.
 pub(crate) fn rclone(url: &str, home: &Path, arguments: &str) -> String {
-    // The result is random, and bisync would take another one for another server.
+    // Obscure the password only once. `rclone obscure` gives a different result each time, and
+    // `bisync` would mistake a changed setting for a different server.
     static PASSWORD: LazyLock<String> =
         LazyLock::new(|| program("rclone", &["obscure", "secret"]).unwrap());
     let settings = [
@@ -61,7 +63,8 @@ fn sync_two_folders(url: &str) {
     let phone = subdirectory(&place, "phone");
     let rclone = |arguments: &str| rclone(&format!("{url}/dav"), place.directory(), arguments);
 
-    // rclone compares times, of which WebDAV has only the seconds.
+    // Set modification times that are hours apart, because rclone compares times, and WebDAV only
+    // has whole seconds.
     let write = |path: &Path, content: &[u8], hours_ago: u64| {
         fs::create_dir_all(path.parent().unwrap()).unwrap();
         fs::write(path, content).unwrap();
@@ -86,7 +89,7 @@ fn sync_two_folders(url: &str) {
         rclone(&format!("bisync --resync {device} server:shared"));
     }
 
-    // Both devices work offline.
+    // Make conflicting changes on both devices before either of them syncs.
     for (device, text, hours_ago) in
         [(&laptop, "from the laptop", 2), (&phone, "from the phone", 1)]
     {
@@ -163,7 +166,7 @@ fn cadaver_works() {
     let output = cadaver.stdin(File::open(home.join("commands")).unwrap()).output().unwrap();
     let output = String::from_utf8(output.stdout).unwrap();
 
-    // It exits with 0 even if commands fail.
+    // Count the successes in the output, because cadaver exits with 0 even if commands fail.
     assert_eq!(output.matches("succeeded").count(), 12, "{output}");
     for shown in ["is: red", "urn:uuid:", "50000"] {
         assert!(output.contains(shown) && !output.contains("failed"), "{shown}: {output}");
@@ -173,7 +176,7 @@ fn cadaver_works() {
 
 /// rclone sends no condition, so the server cannot tell a conflict from an edit.
 #[tokio::test]
-async fn a_content_that_rclone_overwrites_stays_in_the_history() {
+async fn content_that_rclone_overwrites_stays_in_the_history() {
     if !installed("rclone") {
         return;
     }

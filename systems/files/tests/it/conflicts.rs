@@ -19,7 +19,8 @@ async fn devices_that_edit_or_create_the_same_file_all_keep_their_content() {
     for (folder, base) in [("/edit", Some(base.as_str())), ("/create", None)] {
         let path = format!("{folder}/notes.txt");
         let texts = ["laptop", "phone", "tablet"];
-        // The second round retries requests whose response was lost.
+        // Save everything twice, as if the first responses were lost. The retries must not create
+        // more conflict copies.
         for _ in 0..2 {
             let saved = join_all(texts.map(|text| ada.save(&path, text, base))).await;
             for (entry, text) in saved.iter().zip(texts) {
@@ -49,13 +50,14 @@ async fn an_edit_wins_against_a_deletion_which_is_logged() {
     let kinds =
         async |path| each(&ada.json(&format!("GET /versions{path}")).await, "kind").join(" ");
 
-    // The deletion comes first.
+    // One device deletes the folder, and then another saves its edit, which brings the file back.
     let base = ada.save("/a/notes", "base", None).await;
     ada.ok(&format!("DELETE /files/a?since={}", ada.cursor().await)).await;
     assert_eq!(ada.save("/a/notes", "edit", base["etag"].as_str()).await["path"], "/a/notes");
     assert_eq!(kinds("/a/notes").await, "file deleted file");
 
-    // The edit comes first, and the other device deletes the file or its folder.
+    // One device edits a file, and then another tries to delete the file or its folder, which is
+    // refused.
     let old = ada.put("/a/plan", "base").await;
     let cursor = ada.cursor().await;
     ada.put("/a/plan", "edit").await;
@@ -69,7 +71,7 @@ async fn an_edit_wins_against_a_deletion_which_is_logged() {
 }
 
 #[tokio::test]
-async fn a_condition_of_webdav_still_holds_at_the_end_of_the_upload() {
+async fn preconditions_are_checked_again_at_the_end_of_an_upload() {
     let site = Site::start(&[]);
     let ada = site.device("ada").await;
     let etag = ada.put("/old", "base").await;
@@ -85,14 +87,14 @@ async fn a_condition_of_webdav_still_holds_at_the_end_of_the_upload() {
 }
 
 #[tokio::test]
-async fn a_waiting_device_is_told_immediately() {
+async fn a_change_wakes_a_long_poll_immediately() {
     let site = Site::start(&[]);
     let ada = site.device("ada").await;
     for round in 0..4 {
         let mut waiting = ada.raw(&format!("GET /changes?since={}", ada.cursor().await), "").await;
         assert!(timeout(Duration::from_millis(200), waiting.readable()).await.is_err());
         ada.put("/file", round.to_string()).await;
-        // Without a change, the wait would take 25 s.
+        // If the change did not wake the long poll, it would only return after 25 s.
         assert_eq!(timeout(Duration::from_secs(15), read_status(&mut waiting)).await, Ok(200));
     }
 }

@@ -9,7 +9,8 @@ use testing::{ensure, is_long};
 use crate::support::{FILES, hash};
 use crate::webdav::LOCK;
 
-/// The quota is 5 MB. The pages of the database, its indexes, and the files of the probe come on top.
+/// The bytes that one client can store during an attack. This is the quota of 5 MB, plus the
+/// overhead of the database's pages and indexes, and the probe's files.
 const STORED: u64 = 9_000_000;
 
 #[test]
@@ -42,7 +43,8 @@ impl System for Files {
                 .depends_on(Dependency::Postgres, "db_up")
                 .depends_on(Dependency::Redis, "broadcast_up")
                 .depends_on(Dependency::Peer, "db_nodes");
-            // The S3 server takes long to start. Without it, the nodes share a directory beside their own.
+            // The S3 server is slow to start, so only the long run uses it. Otherwise, the nodes
+            // share a directory next to their data directories.
             description = if is_long() {
                 description.depends_on(Dependency::S3, "objects_up")
             } else {
@@ -54,7 +56,8 @@ impl System for Files {
         description
     }
 
-    /// Creates a folder with a file. Its name is the user's own, so it does not exist for others.
+    /// Signs up, and creates the folder, file, and links that the route under test needs. The
+    /// folder is named after the user, so other users do not have that path.
     async fn sign_up(&self, client: &mut Client, role: Role) -> Result {
         accounts::sign_up(client, role).await?;
         let folder = client.get("name").ok_or("the client has no account")?.to_owned();
@@ -62,7 +65,8 @@ impl System for Files {
         client.set("path", &format!("{folder}/file"));
         client.set("hash", &hash("chunk"));
         client.set("version", "2");
-        // The check of the rate limits puts this into URLs without asking for it.
+        // Set a placeholder token, because the rate limit check puts `{link}` into URLs without
+        // declaring that it needs one.
         client.set("link", "0");
         let size = if is_long() { 2_000_000 } else { 10_000 };
 

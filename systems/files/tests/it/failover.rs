@@ -1,5 +1,6 @@
-//! PostgreSQL fails over to a standby that lacks the last commits, while the objects stay as they
-//! are. One test follows the documented procedure, and the others each omit a part of it.
+//! PostgreSQL fails over to a standby that is missing the last commits, while the object store
+//! keeps its current state. One test follows the documented recovery procedure, and each of the
+//! others omits a step of it.
 
 use std::{fs, slice};
 
@@ -31,7 +32,8 @@ async fn outrun_standby(server: &Postgres, data: &Data, node: &Program) -> Strin
     ada.cursor().await
 }
 
-/// Repeats the abandoned upload, which the node acknowledges.
+/// Uploads the content of the abandoned upload again, and reports whether the file can be read and
+/// reaches other devices.
 async fn upload_again(node: &Program, cursor: &str) -> Outcome {
     let ada = Device::of(slice::from_ref(node), "ada").await;
     ada.put("/report", large("report")).await;
@@ -39,7 +41,8 @@ async fn upload_again(node: &Program, cursor: &str) -> Outcome {
     let download = ada.request("GET /dav/report").send().await.unwrap();
     let is_readable = download.text().await.unwrap() == large("report");
 
-    // Without a further change, a device that misses the upload would wait in its long poll.
+    // Make one more change, so that the long poll below returns even if the device has missed the
+    // upload.
     ada.put("/later", "later").await;
     let (status, body) = answer(ada.request(&format!("GET /changes?since={cursor}"))).await;
     let is_synced = status == 410 || each(&body["changes"], "path").contains(&"/report");
@@ -51,7 +54,8 @@ fn start_with_documented_option(data: &Data) -> Program {
     start(data, &[&documented_failover_step("files")])
 }
 
-/// Starts a node with the `--take-over-objects` that the log names, which is the id of the mark.
+/// Starts a node that takes over the objects. `--take-over-objects` needs the id in the object
+/// store's ownership mark, which an operator would copy from the log.
 fn take_over_objects(data: &Data) -> Program {
     let mark = fs::read(data.directory().join("files-objects").join(MARK)).unwrap();
     let mark: Value = serde_json::from_slice(&mark).unwrap();

@@ -46,7 +46,8 @@ async fn crashes_during_uploads_and_deletions_lose_nothing() {
 
     let writers = (0..3).map(async |writer| {
         for step in (0..).take_while(|_| !is_over.get()) {
-            // Contents that stay are unique, so that the others remain free to be deleted.
+            // Every fourth file is kept, and gets unique content. The others share 40 contents,
+            // which no kept file uses, so the garbage collection can delete them.
             let kept = step % 4 == 0;
             let seed = if kept { 1000 + 3 * step + writer } else { step % 40 };
             let path = format!("/{seed}-{writer}-{step}");
@@ -87,7 +88,7 @@ async fn crashes_during_uploads_and_deletions_lose_nothing() {
     );
     assert_intact(&site.data);
 
-    // No crash has left an object or a part of the quota behind.
+    // Delete everything, to check that the crashes have leaked neither objects nor quota.
     for path in ada.paths("").await {
         ada.ok(&format!("DELETE /files{path}")).await;
     }
@@ -121,10 +122,12 @@ async fn a_garbage_collection_that_is_killed_continues_after_the_restart() {
         node.restart();
     }
 
-    // No upload may rely on a chunk whose object is gone or about to go.
+    // All 60 chunks must be reported as missing, so that no upload relies on an object that is
+    // deleted or about to be.
     let hashes: Vec<_> = chunks.iter().map(hash).collect();
     assert_eq!(ada.missing(&hashes).await, hashes);
     eventually("the deletion ends", async || object_names(&site.data).await.len() == 1).await;
+    // Only `/file` is left: its content, and one row each for its version, part, and chunk.
     assert_eq!(ada.used().await, 3 * 512 + 20_000);
     assert!(ada.get("/file").await == large("text").as_bytes());
 }
@@ -146,7 +149,8 @@ async fn a_full_disk_refuses_uploads_and_keeps_all_versions() {
     let before = ada.all_versions().await;
     assert_eq!(before.len(), 2);
 
-    // This upload would fill the disk itself.
+    // Now upload a file that is too large for the disk, so that the disk fills up during the
+    // upload.
     let used = ada.used().await;
     assert!(!succeeds(ada.request("PUT /dav/file").body(random(2, 70_000_000))).await);
     assert!(ada.all_versions().await == before);
@@ -229,6 +233,7 @@ async fn a_damaged_chunk_gives_an_error_until_it_is_uploaded_again() {
         ada.put(path, content.clone()).await;
     }
     assert!(ada.get("/late").await == (good + &flipped).as_bytes());
+    // The three uploads add one version each, but repairing the chunks costs nothing.
     assert_eq!(ada.used().await, used + 3 * 512);
     assert_intact(&site.data);
 }
@@ -243,7 +248,8 @@ async fn verify_names_all_files_that_the_disk_cannot_read() {
         ada.put(path, large(path)).await;
     }
 
-    // Like a bad sector, a link to itself gives an error.
+    // Replace each object with a symlink to itself, so that reading it fails, as it would on a bad
+    // sector.
     for name in object_names(&data).await {
         let path = data.directory().join("files-objects").join(name);
         fs::remove_file(&path).unwrap();
@@ -258,7 +264,7 @@ async fn verify_names_all_files_that_the_disk_cannot_read() {
 }
 
 #[tokio::test]
-async fn an_old_database_is_complete_and_devices_notice_its_restore() {
+async fn a_restored_database_has_all_its_files_and_rejects_old_cursors() {
     let data = Data::local();
     let place = Data::local();
     let mut node = start(&data, &[]);
@@ -276,7 +282,7 @@ async fn an_old_database_is_complete_and_devices_notice_its_restore() {
     ada.ok("DELETE /uploads").await;
     eventually("the unused chunk is deleted", async || object_names(&data).await.len() == 1).await;
 
-    // Only the database returns, as with objects in S3.
+    // Restore only the database and leave the objects as they are, as you would if they were in S3.
     node.kill();
     for end in ["", "-wal", "-shm"] {
         let _ = fs::remove_file(data.directory().join(format!("files.db{end}")));
@@ -285,15 +291,17 @@ async fn an_old_database_is_complete_and_devices_notice_its_restore() {
     node.restart();
 
     assert!(ada.get("/file").await == saved);
-    // The restored database still lists the chunk whose object is gone.
+    // The restored database still lists the unused chunk, although its object is gone. Uploading
+    // the same content must store it again.
     ada.put("/other", unused.clone()).await;
     assert!(ada.get("/other").await == unused);
 
-    // The new version has the number in the cursor, so only the epoch reveals the restore.
+    // The new version reuses the version number in the old cursor, so only the epoch shows that the
+    // cursor is stale.
     assert_eq!(ada.status(&format!("GET /changes?since={cursor}")).await, 410);
     assert_eq!(ada.status(&format!("DELETE /files/other?since={cursor}")).await, 410);
 
-    // The whole backup needs nothing from the old directory.
+    // Finally, restore the whole backup, which must work without anything from the old directory.
     node.kill();
     fs::remove_dir_all(data.directory()).unwrap();
     fs::rename(backup, data.directory()).unwrap();

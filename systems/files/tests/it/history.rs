@@ -5,7 +5,7 @@ use common::db::sql;
 use crate::support::{Device, Site, database, each};
 
 #[tokio::test]
-async fn a_version_of_a_deleted_file_returns_with_its_folders() {
+async fn restoring_a_deleted_file_recreates_its_folders() {
     let site = Site::start(&[]);
     let ada = site.device("ada").await;
     let first = ada.save("/a/b/c", "first", None).await;
@@ -20,7 +20,7 @@ async fn a_version_of_a_deleted_file_returns_with_its_folders() {
 }
 
 #[tokio::test]
-async fn a_deleted_folder_returns_as_it_was() {
+async fn a_deleted_folder_is_restored_as_it_was() {
     let site = Site::start(&[]);
     let ada = site.device("ada").await;
     for path in ["/top/a/b/c", "/top/a/earlier", "/top/a b"] {
@@ -39,7 +39,7 @@ async fn a_deleted_folder_returns_as_it_was() {
 }
 
 #[tokio::test]
-async fn a_folder_that_was_deleted_file_by_file_returns_without_replacing_newer_files() {
+async fn a_folder_deleted_file_by_file_is_restored_without_replacing_newer_files() {
     let site = Site::start(&[]);
     let ada = site.device("ada").await;
     for path in ["/a/1", "/a/2", "/a/b/3", "/a/z/4"] {
@@ -50,7 +50,8 @@ async fn a_folder_that_was_deleted_file_by_file_returns_without_replacing_newer_
     }
     ada.save("/a/2", "new", None).await;
     ada.save("/a/z", "new", None).await;
-    // The versions of a folder can be purged while those of its files stay.
+    // Purge the version that created the folder `/a/b`, but keep that of its file, so that the
+    // restore has to recreate the folder.
     let folder = &ada.json("GET /versions/a/b").await[3];
     ada.ok(&format!("DELETE /versions/a/b?version={}", folder["version"])).await;
 
@@ -63,7 +64,7 @@ async fn a_folder_that_was_deleted_file_by_file_returns_without_replacing_newer_
 }
 
 #[tokio::test]
-async fn a_folder_with_several_pages_of_entries_returns_completely() {
+async fn a_folder_with_several_pages_of_entries_is_restored_completely() {
     let site = Site::start(&[]);
     let ada = site.device("ada").await;
     ada.ok("MKCOL /dav/seed").await;
@@ -78,7 +79,8 @@ async fn a_folder_with_several_pages_of_entries_returns_completely() {
     ada.ok("POST /versions/big").await;
     assert_eq!(ada.ok("PROPFIND /dav/big").await.matches("<D:response>").count(), 2101);
 
-    // Entries that cannot return, because a file has the name of their folder, take no query each.
+    // Put a file where a large folder used to be. The restore has to skip that folder's 2,100
+    // entries without running a query for each.
     ada.ok("MKCOL /dav/top").await;
     assert_eq!(ada.transfer("COPY", "/seed", "/top/big").await, 201);
     ada.ok("DELETE /dav/top").await;

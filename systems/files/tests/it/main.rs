@@ -1,4 +1,4 @@
-//! Tests of the program `files`, as clients see it.
+//! Tests of the `files` program, as clients see it.
 
 mod abuse;
 mod access;

@@ -14,7 +14,7 @@ use crate::webdav::LOCK;
 
 const ROW: u64 = 512;
 
-/// Hashes and sizes.
+/// The hash and the size of each chunk of a file.
 type Chunks = Vec<(String, u64)>;
 
 #[tokio::test]
@@ -22,7 +22,8 @@ async fn the_used_quota_always_equals_what_the_owner_can_see_and_release() {
     let (seeds, steps) = if is_long() { (0..16, 600) } else { (0..2, 150) };
     for seed in seeds {
         println!("seed {seed}");
-        // Purged chunks either stay and can be claimed again, or race with their deletion.
+        // Alternate between keeping purged chunks, so that uploads can claim them again, and
+        // deleting them at once, so that uploads race with the deletion.
         let keep = if seed % 2 == 0 { "720h" } else { "0s" };
         let site = Site::start(&["--quota", "150kB", "--keep-purged", keep]);
         let mut user = User::new(site.device("ada").await, seed);
@@ -59,13 +60,14 @@ enum Fate {
     BrokenOff,
 }
 
-/// Does random things, and remembers only what it has sent.
+/// A user who performs random operations, and remembers only what they have sent to the server.
 struct User {
     device: Device,
     random: Rng,
     /// The chunks of each `ETag`.
     contents: HashMap<String, Chunks>,
-    /// The chunks that were sent singly or asked for, and that no save has used since.
+    /// The sizes of the chunks that unfinished uploads hold, by hash. These chunks were uploaded or
+    /// passed to `POST /missing`, and no save has used them since.
     held: HashMap<String, u64>,
     locks: Vec<(String, String)>,
     history: Vec<Value>,
@@ -98,7 +100,8 @@ impl User {
         random(seed as u64, sizes[seed])
     }
 
-    /// Notes a content that a version may have from now on.
+    /// Records a list of chunks under its `ETag`, so that `check` can compute the cost of a version
+    /// with this content.
     fn learn(&mut self, chunks: &[&[u8]]) -> Chunks {
         let chunks: Chunks = chunks.iter().map(|chunk| (hash(chunk), chunk.len() as u64)).collect();
         let all: String = chunks.iter().map(|(hash, _)| hash.as_str()).collect();
@@ -173,7 +176,8 @@ impl User {
         self.learn(&[&content]);
         let size = content.len();
 
-        // Without a length, the server finds out about the quota only when it stores the content.
+        // Send half of the uploads without a length. The server then cannot reject them early, and
+        // only hits the quota while it stores the content.
         let (framing, body) = if self.random.bool() {
             (format!("content-length: {size}"), content)
         } else {
@@ -256,7 +260,8 @@ impl User {
         self.device.ok("DELETE /versions").await;
     }
 
-    /// Adds up the history, the properties, and the unfinished uploads, by the prices of the README.
+    /// Computes the expected quota from the history, the properties, and the unfinished uploads,
+    /// with the costs listed in the README, and compares it with the server's number.
     async fn check(&mut self, after: &str) {
         let device = &self.device;
         let (history, listing, unfinished, used) = tokio::join!(
@@ -281,7 +286,8 @@ impl User {
     }
 }
 
-/// Returns the bytes of all dead properties in a listing. Those of one entry count as a list in JSON.
+/// Returns the quota that the dead properties in a listing cost. Each entry's properties cost the
+/// length of their JSON list, minus its two brackets.
 fn properties(listing: &str) -> u64 {
     let document = roxmltree::Document::parse(listing).unwrap();
     let lists = document.descendants().filter(|node| node.has_tag_name(("DAV:", "prop")));
@@ -301,7 +307,8 @@ async fn a_large_upload_that_fails_halfway_leaves_no_objects_and_no_used_quota()
     let content = random(1, 20_000_000);
     let is_clean = async || ada.used().await == 0 && object_names(&site.data).await.is_empty();
 
-    // The client disconnects, or continues beyond the quota.
+    // Make the upload fail in two ways: the client either disconnects, or keeps sending until it
+    // exceeds the quota.
     for goes_on in [false, true] {
         let mut connection = ada.begin_put("/file", "transfer-encoding: chunked\r\n").await;
         connection.write_all(format!("{:x}\r\n", content.len()).as_bytes()).await.unwrap();
@@ -348,12 +355,13 @@ async fn an_upload_that_cannot_fit_is_refused_before_it_is_sent() {
 
     let headers = "expect: 100-continue\r\ncontent-length: 60000\r\n";
     assert_eq!(read_status(&mut ada.raw("PUT /dav/other", headers).await).await, 507);
-    // A new version may need no new chunk.
+    // An upload of the same size that replaces the file is accepted, because it may need no new
+    // chunks.
     ada.put("/file", random(1, 60_000)).await;
 }
 
 #[tokio::test]
-async fn a_purge_always_makes_room_and_the_disk_keeps_at_most_another_quota() {
+async fn purging_frees_the_quota_and_retained_chunks_stay_within_its_size() {
     let site = Site::start(&["--quota", "100kB"]);
     let ada = site.device("ada").await;
     for seed in 0..4 {

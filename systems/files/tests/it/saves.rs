@@ -41,7 +41,8 @@ async fn office_saves_in_place_and_through_temporary_files() {
     ada.put("/plan.docx", "old").await;
     let link = ada.share("/plan.docx").await;
 
-    // With a URL, Office locks the file, refreshes the lock, and overwrites the file.
+    // When Office opens a file by its URL, it locks the file, refreshes the lock, and overwrites
+    // the file in place.
     let options = ada.request("OPTIONS /dav/").send().await.unwrap();
     assert_eq!(options.headers()["ms-author-via"], "DAV");
     let lock = ada.request("LOCK /dav/plan.docx").header("timeout", "Second-3600").body(LOCK);
@@ -53,7 +54,7 @@ async fn office_saves_in_place_and_through_temporary_files() {
     bytes(locked("PUT").body("in place")).await;
     assert_shares(&ada, &link, "in place").await;
 
-    // On a drive, it writes a new file, and swaps the two.
+    // On a mapped drive, Office writes a temporary file, and swaps it with the original.
     write_like_windows(&ada, "/~$plan.docx", "owner").await;
     write_like_windows(&ada, "/~WRD0001.tmp", "swapped").await;
     bytes(locked("MOVE").header("destination", "/dav/~WRL0002.tmp").header("overwrite", "F")).await;
@@ -66,7 +67,8 @@ async fn office_saves_in_place_and_through_temporary_files() {
     assert_eq!(ada.paths("").await, ["/plan.docx"]);
 }
 
-/// Creates an empty file and a hidden file for its attributes, locks it, and sends it in chunks, as Finder does.
+/// Writes a file as Finder does: it creates an empty file and a hidden `._` file for the
+/// attributes, locks the file, and sends the content with chunked transfer encoding.
 async fn write_like_finder(ada: &Device, folder: &str, name: &str, content: &str) {
     let path = format!("{folder}/{name}");
     ada.put(&path, "").await;
@@ -113,7 +115,8 @@ async fn finder_replaces_a_file_and_apps_save_through_a_temporary_folder() {
     assert_eq!(ada.paths("").await, ["/._Übung.txt", "/Übung.txt"]);
 }
 
-/// Tries each way to leave a path with each way to fill it again.
+/// Combines both ways to remove a shared file with five ways to put a file back, after 30 and after
+/// 61 seconds.
 #[tokio::test]
 async fn a_link_survives_only_if_its_file_returns_within_a_minute() {
     let Some(clock) = FakeClock::new("+0") else { return };
@@ -150,7 +153,7 @@ async fn a_link_survives_only_if_its_file_returns_within_a_minute() {
 }
 
 #[tokio::test]
-async fn a_link_that_waits_for_its_file_shares_nothing_else() {
+async fn a_suspended_link_is_not_resumed_by_a_folder_another_user_or_after_revoking() {
     let site = Site::start(&[]);
     let ada = site.device("ada").await;
     let mut links = Vec::new();
@@ -170,7 +173,7 @@ async fn a_link_that_waits_for_its_file_shares_nothing_else() {
 }
 
 #[tokio::test]
-async fn a_visitor_who_stalls_a_request_sees_no_later_folder() {
+async fn a_stalled_link_request_cannot_see_a_folder_that_replaced_the_shared_one() {
     let site = Site::start(&[]);
     let ada = site.device("ada").await;
     ada.ok("MKCOL /dav/open").await;

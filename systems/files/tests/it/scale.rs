@@ -23,7 +23,7 @@ fn size<T>(long: T, brief: T) -> T {
     if is_long() { long } else { brief }
 }
 
-/// A running `rclone serve webdav`. It ends with this value.
+/// A running `rclone serve webdav`, which is killed when this value is dropped.
 struct Peer {
     process: Child,
     url: String,
@@ -79,7 +79,8 @@ fn generate(megabytes: usize, mut send: impl FnMut(&[u8])) {
     }
 }
 
-/// Uploads from memory, so that the disk belongs to the server.
+/// Uploads a large file that is generated in memory, so that the client does not compete with the
+/// server for the disk.
 fn put_large(url: &str, token: &str, megabytes: usize) {
     let (address, path) = url["http://".len()..].split_once('/').unwrap();
     let mut connection = TcpStream::connect(address).unwrap();
@@ -154,7 +155,8 @@ async fn many_small_files() {
     ];
 
     let [theirs, ours] = servers.map(|(name, url, process)| {
-        // rclone as the client would measure its own pause of 10 ms between requests.
+        // Use curl as the client, because with rclone, we would mostly measure its 10 ms pause
+        // between requests.
         let names = format!("[0-{}]", count - 1);
         let run = |what: &str, command: &mut Command| {
             let before = cpu(process);
@@ -181,24 +183,27 @@ async fn many_small_files() {
     );
 }
 
-/// The bar for the speed holds because of this number, which a test can check on any machine.
+/// Checks the number of database round trips, on which the upload speed depends. Unlike the speed
+/// itself, that number is the same on any machine.
 #[tokio::test]
 async fn a_small_upload_takes_one_transaction_with_few_statements() {
     let node = start(&Data::local(), &[]);
     let ada = Device::of(slice::from_ref(&node), "ada").await;
 
-    // Work in the background can add to any single upload.
+    // Take the minimum of ten uploads, because background work can add round trips to any one of
+    // them.
     let mut fewest = u64::MAX;
     for seed in 0..10 {
         let before = ada.round_trips().await;
         ada.put(&format!("/{seed}"), random(seed, 4000)).await;
         fewest = fewest.min(ada.round_trips().await - before);
     }
-    // One for the account, two for the transaction, and six within it.
+    // One round trip looks up the account, two begin and commit the transaction, and six run inside
+    // it.
     assert_eq!(fewest, 9);
 }
 
-/// Four uploads share 300 kbit/s, for longer than any deadline of the server.
+/// Four uploads share 300 kbit/s, so they take longer than any of the server's timeouts.
 #[tokio::test]
 async fn uploads_finish_on_a_slow_line() {
     if !is_long() {

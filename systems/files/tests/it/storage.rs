@@ -23,7 +23,7 @@ async fn an_upload_resumes_and_sends_its_chunks_in_parallel() {
 }
 
 #[tokio::test]
-async fn ranges_cross_chunks_and_pages_of_their_list() {
+async fn range_requests_work_across_chunks_and_across_pages_of_the_chunk_list() {
     let site = Site::start(&[]);
     let ada = site.device("ada").await;
 
@@ -44,9 +44,11 @@ async fn ranges_cross_chunks_and_pages_of_their_list() {
     ada.put("/empty", "").await;
     assert_eq!(ada.get("/empty").await, b"");
 
-    // A version with so many chunks is purged in a transaction of its own.
+    // With 300 chunks, this version is large enough to end a purge's transaction. The purge must
+    // still continue, and remove the deletion record, too.
     ada.ok("DELETE /dav/file").await;
     assert_eq!(ada.json("DELETE /versions").await["purged"], 2);
+    // Only the version of `/empty` is left.
     assert_eq!(ada.used().await, 512);
 }
 
@@ -85,7 +87,7 @@ async fn a_download_that_resumes_never_mixes_two_versions() {
 }
 
 #[tokio::test]
-async fn an_inserted_byte_stores_one_chunk_and_a_copy_none() {
+async fn inserting_a_byte_adds_one_chunk_and_a_copy_adds_none() {
     let site = Site::start(&[]);
     let ada = site.device("ada").await;
     let old = random(1, 30_000_000);
@@ -131,7 +133,8 @@ async fn a_chunk_that_an_upload_relies_on_outlives_its_last_version() {
     let ada = site.device("ada").await;
     let content = large("content");
     ada.put("/old", content.clone()).await;
-    // This chunk shows when the garbage collection has run.
+    // Nothing holds this second chunk, so its deletion tells us when the garbage collection has
+    // run.
     ada.put("/old", large("marker")).await;
     assert!(ada.missing(&[hash(&content)]).await.is_empty());
 
@@ -150,5 +153,6 @@ async fn concurrent_uploads_of_one_content_store_it_once() {
     join_all(paths.map(|path| ada.put(path, random(1, 100_000)))).await;
 
     assert_eq!(object_names(&site.data).await.len(), 1);
+    // The content is charged once, plus rows for its chunk, its part, and the six versions.
     assert_eq!(ada.used().await, 100_000 + (2 + 6) * 512);
 }

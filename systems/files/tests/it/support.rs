@@ -62,11 +62,12 @@ pub(crate) async fn database(data: &Data) -> Db {
     Db::open(&data.store("files"), &[]).await.unwrap()
 }
 
-/// Lets all unfinished uploads expire. With a short `--keep-uploads`, a slow upload would expire too.
+/// Makes all unfinished uploads expire now. We cannot just use a short `--keep-uploads`, because
+/// uploads that are merely slow would expire, too.
 pub(crate) async fn expire_uploads(data: &Data) {
     let db = database(data).await;
     let mut tx = db.begin().await.unwrap();
-    // Like each write of a node, this one locks the owners first.
+    // Lock the owners' rows first, as the nodes' own writes do.
     let statements = [
         sql!("update owners set seq = seq"),
         sql!("update holds set expires = 0"),
@@ -78,7 +79,8 @@ pub(crate) async fn expire_uploads(data: &Data) {
     tx.commit().await.unwrap();
 }
 
-/// Repeats a word until it is too large for the database, so that it becomes an object.
+/// Repeats a word until the text is too large to be stored inline in the database, so that it
+/// becomes an object.
 pub(crate) fn large(word: &str) -> String {
     word.repeat(20_000 / word.len())
 }
@@ -100,7 +102,7 @@ pub(crate) fn hash(bytes: impl AsRef<[u8]>) -> String {
     hex::encode(Sha256::digest(bytes))
 }
 
-/// Keeps no connection, because nodes restart.
+/// Returns an HTTP client that does not reuse connections, because tests restart nodes.
 pub(crate) fn http() -> Client {
     Client::builder().tls_certs_only([]).pool_max_idle_per_host(0).build().unwrap()
 }
@@ -128,7 +130,7 @@ pub(crate) async fn read_status(connection: &mut TcpStream) -> u16 {
     first[9..12].parse().unwrap()
 }
 
-/// A device of a user. It sends each request to the next node.
+/// One of a user's devices, which sends its requests to the nodes in round-robin order.
 #[derive(Clone)]
 pub(crate) struct Device {
     pub(crate) token: String,

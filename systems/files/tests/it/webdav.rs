@@ -12,7 +12,7 @@ pub(crate) const LOCK: &str = r#"<lockinfo xmlns="DAV:"><lockscope><exclusive/><
     <locktype><write/></locktype><owner>the laptop</owner></lockinfo>"#;
 
 #[tokio::test]
-async fn names_have_no_special_characters() {
+async fn no_character_in_a_name_has_a_special_meaning() {
     let site = Site::start(&[]);
     let ada = site.device("ada").await;
 
@@ -25,7 +25,8 @@ async fn names_have_no_special_characters() {
         ada.put(&format!("/{url}/{url}"), *name).await;
     }
 
-    // Each move and each deletion must leave the later folders alone.
+    // Move and delete the folders one by one. Their names are similar, so an operation that matched
+    // too much would break a later one.
     for (name, url) in names.iter().zip(&urls) {
         assert_eq!(ada.transfer("MOVE", &format!("/{url}"), &format!("/new{url}")).await, 201);
         assert_eq!(ada.paths(&format!("/new{url}")).await, [format!("/new{name}/{name}")]);
@@ -58,7 +59,7 @@ async fn a_folder_is_not_moved_into_itself_or_over_its_parent() {
 }
 
 #[tokio::test]
-async fn both_normal_forms_are_the_same_name_on_all_routes() {
+async fn nfc_and_nfd_spellings_are_the_same_name_on_all_routes() {
     const NFC: &str = "/%C3%9Cbung";
     const NFD: &str = "/U%CC%88bung";
     let site = Site::start(&[]);
@@ -76,7 +77,8 @@ async fn both_normal_forms_are_the_same_name_on_all_routes() {
         assert_eq!(ada.share(other).await, link);
         assert_eq!(text(ada.anonymous(&format!("GET {link}{other}"))).await, "new");
 
-        // A client looks for its own spelling in the response.
+        // The response must use the same normalization form as the request, because clients look
+        // for their own spelling.
         let listing = ada.ok(&format!("PROPFIND /dav{other}")).await;
         assert!(listing.contains(&format!("<D:href>/dav{other}/</D:href>")), "{listing}");
 
@@ -109,7 +111,8 @@ async fn each_method_gives_the_status_that_the_rfcs_demand() {
         ("GET /dav/d/f", &[("if-none-match", &**weak)], "", 304),
         ("GET /dav/d/f", &[("if-modified-since", THEN)], "", 304),
         ("GET /dav/d/f", &[("if-modified-since", OLD)], "", 200),
-        // The file has an old time, but it may have replaced one with this time.
+        // The file's modification time is in 1970, but it was uploaded just now, so a client's copy
+        // from 2000 may be outdated.
         ("GET /dav/d/f", &[("if-modified-since", "Sat, 01 Jan 2000 00:00:00 GMT")], "", 200),
         ("GET /dav/d/f", &[("if-modified-since", "Fri, 01 Jan 2100 00:00:00 GMT")], "", 304),
         ("GET /dav/d/f", &[("if-modified-since", THEN), ("if-none-match", "\"x\"")], "", 200),
@@ -160,7 +163,7 @@ async fn each_method_gives_the_status_that_the_rfcs_demand() {
 }
 
 #[tokio::test]
-async fn a_time_that_http_cannot_show_is_clamped() {
+async fn modification_times_are_clamped_to_the_years_1970_to_9999() {
     let site = Site::start(&[]);
     let ada = site.device("ada").await;
     for (seconds, shown) in [("-157766400", "01 Jan 1970"), ("9223372036854775807", "31 Dec 9999")]
@@ -234,7 +237,7 @@ async fn properties_change_together_or_not_at_all_and_keep_their_xml() {
 }
 
 #[tokio::test]
-async fn a_lock_protects_the_members_of_its_folder_and_the_folders_of_its_file() {
+async fn a_folder_lock_blocks_adding_or_removing_members_and_removing_ancestors() {
     let site = Site::start(&[]);
     let ada = site.device("ada").await;
     ada.save("/a/b/file", "text", None).await;
@@ -248,13 +251,14 @@ async fn a_lock_protects_the_members_of_its_folder_and_the_folders_of_its_file()
     for (from, to) in [("/a/b/file", "/new"), ("/other", "/a/b/new"), ("/other", "/a")] {
         assert_eq!(ada.transfer("MOVE", from, to).await, 423, "{from} {to}");
     }
-    // A lock of depth 0 does not cover the content of a member.
+    // A depth 0 lock on a folder still allows changing the content of its existing files.
     ada.put("/a/b/file", "new").await;
 
     let refused = text(ada.request("LOCK /dav/a").body(LOCK)).await;
     assert!(refused.contains("423 Locked") && refused.contains("424 Failed"), "{refused}");
 
-    // The lock stays behind.
+    // Move the locked folder with its token. The lock must neither move along, nor remain on the
+    // old path.
     let request = ada.request("MOVE /dav/a").header("destination", "/dav/moved");
     bytes(request.header("if", format!("</dav/a/b/> ({token})"))).await;
     ada.ok("DELETE /dav/moved").await;
@@ -323,7 +327,7 @@ async fn a_lock_holds_on_all_nodes_and_routes_but_not_for_other_users() {
 }
 
 #[tokio::test]
-async fn a_listing_is_complete_or_fails() {
+async fn a_listing_fails_instead_of_being_silently_truncated() {
     let site = Site::start(&[]);
     let ada = site.device("ada").await;
 

@@ -14,7 +14,8 @@ use crate::path::FilePath;
 /// ownCloud's header for the modification time of a file, which rclone needs to sync in both directions.
 pub(super) const MTIME: &str = "x-oc-mtime";
 
-/// No lock lasts forever, because its client may have crashed.
+/// The longest timeout that we grant for a lock. Locks must expire, because their client may have
+/// crashed.
 const MAX_TIMEOUT: Duration = Duration::from_mins(10);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -43,7 +44,8 @@ pub(super) fn overwrite(headers: &HeaderMap) -> Result<bool> {
 }
 
 pub(super) fn destination(headers: &HeaderMap, mount: &Mount) -> Result<FilePath> {
-    // Some clients do not encode spaces and non-ASCII characters.
+    // Encode spaces before parsing the URL, because some clients send spaces and non-ASCII
+    // characters unencoded.
     let url = text(headers, "destination").filter(|url| !url.contains('#'));
     let url = url.and_then(|url| url.replace(' ', "%20").parse::<Uri>().ok());
     let url = url.ok_or_else(|| Error::invalid("Destination", "a percent-encoded URL"))?;
@@ -56,7 +58,8 @@ pub(super) fn destination(headers: &HeaderMap, mount: &Mount) -> Result<FilePath
     Ok(path)
 }
 
-/// Ignores ports, because proxies often change or drop them.
+/// Returns whether `host` matches the request's `Host` or `X-Forwarded-Host`. Ports are ignored,
+/// because proxies often change or drop them.
 fn is_this_server(headers: &HeaderMap, host: &str) -> bool {
     let lines = [HOST.as_str(), "x-forwarded-host"].map(|name| text(headers, name));
     let names = lines.into_iter().flatten().flat_map(|line| line.split(','));
@@ -82,7 +85,8 @@ pub(super) fn expected_length(headers: &HeaderMap) -> Option<u64> {
     text(headers, "x-expected-entity-length")?.parse().ok()
 }
 
-/// Returns the modification time of a file in milliseconds, without the fraction of a second that WebDAV cannot show.
+/// Returns the modification time from `X-OC-Mtime` in milliseconds. It is truncated to whole
+/// seconds, because WebDAV cannot report fractions.
 pub(super) fn modified(headers: &HeaderMap) -> Result<Option<i64>> {
     let Some(time) = text(headers, MTIME) else { return Ok(None) };
     let seconds = time.split('.').next().and_then(|seconds| seconds.parse::<i64>().ok());
@@ -90,7 +94,8 @@ pub(super) fn modified(headers: &HeaderMap) -> Result<Option<i64>> {
     Ok(Some(seconds.saturating_mul(1000)))
 }
 
-/// A header that is not UTF-8 counts as empty, so that it is invalid rather than absent.
+/// Returns a header's trimmed value. A value that is not UTF-8 becomes an empty string, so that
+/// callers treat it as invalid rather than absent.
 fn text<'h>(headers: &'h HeaderMap, name: &str) -> Option<&'h str> {
     Some(str::from_utf8(headers.get(name)?.as_bytes()).unwrap_or_default().trim())
 }

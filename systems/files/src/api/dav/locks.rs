@@ -13,7 +13,7 @@ use crate::ids::LockToken;
 use crate::lock::Lock;
 use crate::{db, files, locking};
 
-/// The value of the property `supportedlock`.
+/// The value of the `supportedlock` property.
 pub(super) const SUPPORTED: &str = "\
     <D:lockentry><D:lockscope><D:exclusive/></D:lockscope><D:locktype><D:write/></D:locktype></D:lockentry>\
     <D:lockentry><D:lockscope><D:shared/></D:lockscope><D:locktype><D:write/></D:locktype></D:lockentry>";
@@ -77,7 +77,8 @@ fn refuse(dav: &Dav, old: &Lock) -> Response {
         return xml::error(StatusCode::LOCKED, "no-conflicting-lock", Some(&root));
     }
 
-    // The conflict is with a member of the folder (section 9.10.3).
+    // The conflicting lock is on something inside the folder. For that case, section 9.10.3
+    // requires a multistatus with 423 for the locked entry, and 424 for the folder.
     let member = xml::resource(&root, &xml::status(StatusCode::LOCKED));
     let folder = format!("{}/", dav.href());
     let folder = xml::resource(&folder, &xml::status(StatusCode::FAILED_DEPENDENCY));
@@ -123,7 +124,7 @@ pub(super) async fn unlock(dav: &Dav) -> Result<Response> {
     Ok(StatusCode::NO_CONTENT.into_response())
 }
 
-/// Returns the value of the property `lockdiscovery`.
+/// Returns the value of the `lockdiscovery` property.
 pub(super) fn discovery(locks: &[Lock], mount: &Mount, entry: &Entry) -> String {
     let covering = locks.iter().filter(|lock| lock.covers(&entry.path));
     covering.map(|lock| active_lock(lock, mount, is_on_folder(lock, entry))).collect()

@@ -43,7 +43,7 @@ const FRAME: usize = 32 << 10;
 struct Selection {
     has_all: bool,
     has_values: bool,
-    /// The content of `prop`, or that of `include`.
+    /// The properties that the request names in its `prop` or `include` element.
     names: Vec<Name>,
 }
 
@@ -97,7 +97,7 @@ impl Selection {
         }
     }
 
-    /// Returns whether a live property is asked for.
+    /// Returns whether the client has asked for this live property.
     fn has(&self, live: &str) -> bool {
         (self.has_all && LIVE.contains(&live))
             || self.names.iter().any(|name| name.namespace == DAV && name.local == live)
@@ -114,13 +114,14 @@ struct Listing {
     locks: Vec<Lock>,
     used: Option<u64>,
     page: IntoIter<Entry>,
-    /// Where the next page begins, if there may be one.
+    /// The path after which the next page begins, or `None` if there are no more pages.
     after: Option<FilePath>,
     is_complete: bool,
 }
 
 impl Listing {
-    /// An error ends the connection. A sync client would treat the entries that a listing skips as deleted.
+    /// Streams the listing, starting with the frame `first`. An error aborts the connection,
+    /// because a sync client would treat the entries missing from a shortened listing as deleted.
     fn into_body(self, first: String) -> Body {
         let next = async |(mut listing, first): (Self, Option<String>)| {
             let frame = match first {
@@ -133,9 +134,10 @@ impl Listing {
         Body::from_stream(stream::try_unfold((self, Some(first)), next))
     }
 
-    /// Appends the next entries, or the end.
+    /// Appends entries to `frame` until it is full, and the closing tag if no entries are left.
     async fn fill(&mut self, mut frame: String) -> Result<String> {
-        // A listing can run for a long time without yielding, and other clients need the thread.
+        // Yield once per frame. Otherwise, a large listing could run for a long time without giving
+        // the thread to other clients' requests.
         tokio::task::yield_now().await;
 
         while frame.len() < FRAME {

@@ -14,7 +14,7 @@ use crate::files;
 use crate::locking::{self, Access};
 use crate::properties::{MAX_PROPERTIES, Name, Properties, Property};
 
-/// Sets a property, or removes it.
+/// An instruction to set a property to `xml`, or to remove it if `xml` is `None`.
 struct Instruction {
     name: Name,
     xml: Option<String>,
@@ -23,14 +23,15 @@ struct Instruction {
 pub(super) async fn proppatch(dav: &Dav, body: Body) -> Result<Response> {
     let instructions = parse(&xml::read(body).await?.unwrap_or_default());
 
-    // A missing resource takes precedence over an invalid body.
+    // Look up the resource before reporting a parse error, because 404 takes precedence over an
+    // invalid body.
     let mut tx = dav.tree.begin().await?;
     let entry = files::get(&mut tx, &dav.path).await?;
     let instructions = instructions?;
     dav.preconditions.check_write(&mut tx, Some(&entry)).await?;
     locking::check(&tx, &entry.path, Access::Modify)?;
 
-    // The root has no row in which it could store properties.
+    // Refuse all properties on the root folder, which has no database row to store them in.
     let is_refused =
         |instruction: &Instruction| is_protected(&instruction.name) || entry.path.is_root();
     if instructions.iter().any(is_refused) {
@@ -92,7 +93,8 @@ fn apply(old: &Properties, instructions: &[Instruction]) -> Properties {
     Properties::new(&all)
 }
 
-/// Gives some instructions a status. The others have failed because of these.
+/// Builds the multistatus response, in which the instructions that match `has_status` get `status`.
+/// All others get 424 (Failed Dependency).
 fn report(
     dav: &Dav,
     entry: &Entry,

@@ -97,7 +97,8 @@ fn created_or_replaced(is_new: bool) -> StatusCode {
     if is_new { StatusCode::CREATED } else { StatusCode::NO_CONTENT }
 }
 
-/// Section 8.4 forbids ignoring a body, because it may belong to an extension that changes the request.
+/// Fails with 415 if the request has a body. RFC 4918, section 8.4, forbids ignoring a body,
+/// because it may belong to an extension that changes the request's meaning.
 async fn refuse_body(body: Body) -> Result<()> {
     match read_all(body, 0).await {
         Err(Error::TooLarge { .. }) => Err(unsupported("This method takes no body.")),

@@ -1,4 +1,4 @@
-//! Reads and writes the XML of WebDAV. In responses, its namespace has the prefix `D`.
+//! Reads and writes WebDAV's XML. Our responses use the prefix `D` for the `DAV:` namespace.
 
 use std::fmt::Write;
 
@@ -20,7 +20,8 @@ pub(super) const MULTISTATUS_END: &str = "</D:multistatus>\n";
 
 const MAX_XML: usize = 16_384;
 
-/// The parser recurses for each level, so deep XML would overflow the stack.
+/// The maximum number of tags in a request body. The parser is recursive, so deeply nested XML
+/// would overflow the stack.
 const MAX_TAGS: usize = 256;
 
 /// Reads a body in UTF-8 or UTF-16. Returns `None` if it is empty.
@@ -44,7 +45,8 @@ pub(super) async fn read(body: Body) -> Result<Option<String>> {
     Ok((!text.trim().is_empty()).then_some(text))
 }
 
-/// Parses a document whose root is this element of WebDAV. The parser rejects a `DOCTYPE`, and thus entities.
+/// Parses a document, and checks that its root element is `root` in the `DAV:` namespace. The
+/// parser rejects a `DOCTYPE`, so a document cannot define entities.
 pub(super) fn parse<'t>(text: &'t str, root: &str) -> Result<Document<'t>> {
     let invalid = |reason: &str| {
         Error::invalid("body", format!("well-formed XML without a DOCTYPE, but {reason:.200}"))
@@ -65,7 +67,7 @@ pub(super) fn parse<'t>(text: &'t str, root: &str) -> Result<Document<'t>> {
     Ok(document)
 }
 
-/// Returns whether a node is this element of WebDAV.
+/// Returns whether a node is the element `name` in the `DAV:` namespace.
 pub(super) fn is(node: Node<'_, '_>, name: &str) -> bool {
     node.has_tag_name((DAV, name))
 }
@@ -74,7 +76,8 @@ pub(super) fn child<'a, 't>(node: Node<'a, 't>, name: &str) -> Option<Node<'a, '
     node.children().find(|child| is(*child, name))
 }
 
-/// Returns the names of some properties. Their size has a bound, because a response repeats them for each entry.
+/// Returns the names of some property elements. Their total size is limited, because a response
+/// repeats them for each entry.
 pub(super) fn names<'a, 't: 'a>(elements: impl Iterator<Item = Node<'a, 't>>) -> Result<Vec<Name>> {
     let mut names = Vec::new();
     let mut bytes = 0;
@@ -92,7 +95,8 @@ pub(super) fn names<'a, 't: 'a>(elements: impl Iterator<Item = Node<'a, 't>>) ->
     Ok(names)
 }
 
-/// Returns an element as it was sent, with the namespaces and the language that it has inherited (section 4.3).
+/// Returns an element's XML as it was sent, but with its inherited namespaces and `xml:lang` added,
+/// so that it can stand alone (RFC 4918, section 4.3).
 pub(super) fn standalone(element: Node<'_, '_>) -> String {
     let source = &element.document().input_text()[element.range()];
     let name_end =
@@ -116,7 +120,8 @@ pub(super) fn standalone(element: Node<'_, '_>) -> String {
         xml.extend([" ", &element.document().input_text()[attribute.range()]]);
     }
 
-    // The content is copied with its end tag, so prefixes, references, and whitespace stay as they are.
+    // Copy the content and the end tag verbatim, to preserve prefixes, character references, and
+    // whitespace.
     xml.push_str(&source[end_of_start_tag(source)..]);
     xml
 }
@@ -144,7 +149,8 @@ pub(crate) fn escape(text: &str) -> String {
             '<' => escaped.push_str("&lt;"),
             '>' => escaped.push_str("&gt;"),
             '"' => escaped.push_str("&quot;"),
-            // XML cannot express these two, but a name can have them.
+            // A file name can contain these two characters, but XML cannot represent them, even
+            // when escaped.
             '\u{fffe}' | '\u{ffff}' => escaped.push(char::REPLACEMENT_CHARACTER),
             _ => escaped.push(character),
         }
@@ -156,7 +162,8 @@ pub(crate) fn escape(text: &str) -> String {
 pub(super) fn empty_element(Name { namespace, local }: &Name) -> String {
     match namespace.as_str() {
         DAV => format!("<D:{local}/>"),
-        // This namespace must not be declared.
+        // Use the predefined `xml` prefix, because XML forbids declaring this namespace with
+        // `xmlns`.
         NS_XML_URI => format!("<xml:{local}/>"),
         _ => format!("<{local} xmlns=\"{}\"/>", escape(namespace)),
     }
@@ -180,7 +187,7 @@ pub(super) fn multistatus(resources: &str) -> Response {
     response(StatusCode::MULTI_STATUS, [MULTISTATUS_START, resources, MULTISTATUS_END].concat())
 }
 
-/// Responds with a precondition code of section 16.
+/// Builds an error response with one of the precondition codes from RFC 4918, section 16.
 pub(super) fn error(status: StatusCode, code: &str, href: Option<&str>) -> Response {
     let href = href.map(|href| format!("<D:href>{href}</D:href>")).unwrap_or_default();
     response(status, document("error", &format!("<D:{code}>{href}</D:{code}>")))
