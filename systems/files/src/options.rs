@@ -10,31 +10,34 @@ use voussoir::duration;
 #[derive(Clone, Debug, clap::Parser)]
 #[command(version)]
 pub struct Options {
-    /// The options of all systems.
+    /// The options that all systems share.
     #[command(flatten)]
     pub service: common::Options,
     /// The options for accounts.
     #[command(flatten)]
     pub accounts: AccountOptions,
-    /// The place for chunks.
+    /// The options that say where chunks are stored.
     #[command(flatten)]
     pub objects: common::objects::Options,
-    /// Space for the files and versions of each user
+    /// Maximum total size of each user's files and versions, such as 500MB
     #[arg(long, value_name = "SIZE", default_value = "20GB", value_parser = size)]
     pub quota: u64,
-    /// Memory for chunks that were downloaded
+    /// Size of the in-memory cache for downloaded chunks, such as 1GB
     #[arg(long, value_name = "SIZE", default_value = "128MB", value_parser = size)]
     pub cache: u64,
-    /// Time for which an upload can be resumed
+    /// How long an unfinished upload can be resumed, such as 12h
     #[arg(long, value_name = "DURATION", default_value = "24h", value_parser = duration::parse)]
     pub keep_uploads: Duration,
-    /// Time for which the chunks of purged versions stay, so that backups of the database are complete
+    /// How long to keep the chunks of purged versions, so that database backups stay complete, such
+    /// as 168h
     #[arg(long, value_name = "DURATION", default_value = "720h", value_parser = duration::parse)]
     pub keep_purged: Duration,
-    /// Check all chunks, name the versions that are damaged, and exit. The system may be running
+    /// Check all chunks, list the damaged versions, and exit. This can run while the server is
+    /// running
     #[arg(long)]
     pub verify: bool,
-    /// Make devices list their files again. Use it once after you restore a copy that --backup did not write
+    /// Make devices list their files again. Use this once after restoring a copy of the database
+    /// that was not made with --backup
     #[arg(long)]
     pub new_epoch: bool,
 }
@@ -44,6 +47,6 @@ pub(crate) struct Policy {
     pub(crate) quota: u64,
     pub(crate) keep_uploads: Duration,
     pub(crate) keep_purged: Duration,
-    /// Distinguishes this database from its restored backups.
+    /// The database's epoch, which changes when a backup is restored.
     pub(crate) epoch: String,
 }
