@@ -1,7 +1,8 @@
-//! The HTTP API. A handler validates its request, calls a design module or a query, and builds the response.
+//! The HTTP API. A handler validates its request, calls the domain logic or a query, and builds the
+//! response.
 //!
-//! The server gives each route a rate limit and a fair share for each client. A route only declares what it costs, in
-//! units of a redirect.
+//! The shared server code applies a rate limit to each route, and gives each client a fair share.
+//! The routes here only declare their cost, where a redirect costs 1.
 
 mod caller;
 mod idempotency;

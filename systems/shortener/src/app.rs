@@ -72,12 +72,15 @@ impl App {
 
     /// Returns whether a load balancer should send requests to this node.
     ///
-    /// All nodes share the database. If its outage made them unready, nobody would reach the links that they have cached.
+    /// A node stays ready during a database outage if it has cached links. All nodes share the
+    /// database, so they would otherwise all become unready at once, and nobody could reach those
+    /// links.
     pub(crate) fn can_serve(&self) -> bool {
         self.db.is_up() || !self.cache.is_empty()
     }
 
-    /// Flushes what is only in memory, after the last request.
+    /// Flushes the queued clicks and cache invalidations. Call this at shutdown, after the last
+    /// request.
     pub(crate) async fn flush(&self) {
         tokio::join!(self.clicks.flush(), self.cache.flush());
     }

@@ -4,7 +4,8 @@
 //! gets. The queue keeps them through an outage of the database. The price is that `kill -9` loses what is in the queue,
 //! which is normally the last half second.
 //!
-//! Only a link with a click limit writes before it responds, because its limit must hold for all nodes together.
+//! The exception is a link with a click limit. Its clicks are written before we respond, because
+//! the limit has to hold across all nodes.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,7 +25,8 @@ use crate::link::{Domain, Link, LinkId};
 use crate::retention::Retention;
 use crate::visit::Visit;
 
-/// The maximum number of pairs of a link and a minute in the queue. It bounds the memory while the database is down.
+/// The maximum number of `(link, minute)` entries in the queue, which bounds memory use while the
+/// database is down.
 const CAPACITY: usize = 100_000;
 
 /// The memory for the details of queued clicks, in bytes. Clicks that do not fit are still counted.
@@ -46,7 +48,8 @@ pub(crate) struct Clicks {
 #[derive(Clone)]
 struct Tally {
     clicks: i64,
-    /// Each holds its share of [`DETAILS_CAPACITY`] until it is stored.
+    /// The clicks' details, each with a permit for its share of [`DETAILS_CAPACITY`], which it
+    /// holds until it is stored.
     details: Vec<Arc<(Click, OwnedSemaphorePermit)>>,
 }
 
@@ -66,9 +69,11 @@ impl Clicks {
         let tables = Tables { db: db.clone(), writer: getrandom::u64()?.cast_signed() };
         let queue = WriteBehind::builder()
             .merge(Tally::merge)
-            // A crash loses the clicks of this time, and a popular link costs two writes per second.
+            // The interval is a trade-off: a crash loses about this much time's clicks, and a
+            // popular link costs one write per interval.
             .interval(Duration::from_millis(500))
-            // With SQLite, all other writes wait for a batch.
+            // Keep batches small, because with SQLite, all other writes have to wait for each
+            // batch.
             .batch_size(1_000)
             .capacity(CAPACITY)
             .build(tables)?;
@@ -84,14 +89,14 @@ impl Clicks {
         })
     }
 
-    /// Counts a click on a link. Returns `false` if the link has had all the clicks that it allows.
+    /// Counts a click on a link. Returns `false` if the link has reached its click limit.
     pub(crate) async fn admit(&self, link: &Link, visit: &Visit) -> Result<bool, DbError> {
         if link.max_clicks.is_none() {
             self.count(&link.id, &link.domain, visit);
             return Ok(true);
         }
 
-        // The cached link may be older than the row.
+        // Lock and reread the link, because the cached copy may be out of date.
         let mut tx = self.db.begin().await?;
         let current = db::links::lock(&mut tx, &link.name()).await?;
         let Some(link) = current.filter(|current| current.id == link.id) else { return Ok(false) };
@@ -101,7 +106,7 @@ impl Clicks {
             return Ok(false);
         }
 
-        // Bots count here, because any visitor could claim to be one.
+        // Count bots, too. Otherwise, any visitor could bypass the limit by claiming to be a bot.
         let (minute, details) = self.describe(&link.id, &link.domain, visit);
         db::counts::add(&mut tx, &[(link.id, minute, 1)]).await?;
         db::clicks::insert(&mut tx, &details).await?;
@@ -109,7 +114,7 @@ impl Clicks {
         Ok(true)
     }
 
-    /// Counts a click in the background, unless a bot only looks at the link.
+    /// Queues a click for counting, unless it comes from a bot or a prefetch.
     pub(crate) fn count(&self, link: &LinkId, domain: &Domain, visit: &Visit) {
         if visit.is_automatic() {
             return;
@@ -119,7 +124,8 @@ impl Clicks {
         let details = details.and_then(|click| self.reserve_memory(click));
         let tally = Tally { clicks: 1, details: Vec::from_iter(details) };
 
-        // Load shedding instead of backpressure: the redirect matters more than its count.
+        // If the queue is full, drop the click instead of waiting (load shedding), because the
+        // redirect matters more than its count.
         if self.queue.put((link.clone(), minute), tally).is_err() {
             self.lost.inc();
         }
@@ -137,7 +143,8 @@ impl Clicks {
         }
     }
 
-    /// Returns the minute in which a click counts, and its details if its client may store more of them.
+    /// Returns the minute under which to count a click, and the click's details unless the client
+    /// has used up its budget for them.
     fn describe(&self, link: &LinkId, domain: &Domain, visit: &Visit) -> (Minute, Option<Click>) {
         let now = time::now();
         let click = Click::new(link, domain, visit, now);
@@ -145,7 +152,8 @@ impl Clicks {
             return (Minute::at(now), Some(click));
         }
 
-        // A flood over many links would otherwise add a row for each of them in each minute.
+        // The client is over its budget, so count its clicks by the hour. Otherwise, a flood across
+        // many links would add a row for each link every minute.
         self.without_details.inc();
         (Minute::at(now).start_of_hour(), None)
     }
@@ -163,14 +171,15 @@ impl Clicks {
 /// The store behind the queue.
 struct Tables {
     db: Db,
-    /// Identifies this process among the writers of counts.
+    /// A random id for this process, which has its own rows in `click_counts`.
     writer: i64,
 }
 
 impl Store<(LinkId, Minute), Tally> for Tables {
     type Error = DbError;
 
-    /// Both statements are idempotent, because a batch is retried even if only the reply to its commit was lost.
+    /// Stores a batch of counts and details. Both statements are idempotent, because a batch is
+    /// also retried if it was committed and only the reply was lost.
     async fn write_batch(
         &self,
         writes: &[Write<(LinkId, Minute), Tally>],

@@ -1,8 +1,9 @@
 //! Design 1: a code is a number from a shared counter, in a secret order.
 //!
-//! Random codes or hashes of the URL collide more often as the table fills. A counter never collides, but it would make
-//! all nodes wait for one row, and let anybody list the links. So each node reserves a range of numbers with one write,
-//! and a keyed permutation turns a number into a code. A crash only skips the rest of a range.
+//! Random codes or hashes of the URL collide more often as the table fills. A plain counter never
+//! collides, but all nodes would have to wait for its row, and anybody could enumerate the links.
+//! So each node reserves a range of numbers with one write, and a keyed permutation turns each
+//! number into a code. A crash only skips the rest of a range.
 //!
 //! A restore sets the counter back, so the same secret would give the codes of the lost links to
 //! new ones. Each epoch of the database therefore has its own secret. Codes of different epochs can
@@ -33,7 +34,8 @@ impl Codes {
         Ok(Self { numbers: RangeAllocator::builder(reserve).build()?, secret: secret.parse()? })
     }
 
-    /// Returns the next code. Very short codes repeat when the counter has passed all of them.
+    /// Returns the next code of the given length. With a very short length, codes repeat once the
+    /// counter exceeds the number of possible codes.
     pub(crate) async fn next(&self, length: u32) -> Result<String, Error> {
         let permutation = ShortCode::new(length, self.secret)?;
         let number = self.numbers.next().await?;

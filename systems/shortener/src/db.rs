@@ -1,6 +1,7 @@
 //! All SQL of the system, for SQLite and PostgreSQL alike. The tables are in the directory `migrations`.
 //!
-//! A function that takes a `Db` is complete by itself. One that takes a `Tx` is a step of its caller's transaction.
+//! A function that takes a `Db` runs on its own, while one that takes a `Tx` is a step in its
+//! caller's transaction.
 
 pub(crate) mod clicks;
 pub(crate) mod codes;
@@ -30,7 +31,7 @@ pub(crate) struct Scope {
 #[derive(Clone, Copy)]
 pub(crate) struct Page {
     pub(crate) size: i64,
-    /// From 1.
+    /// The page number, starting at 1.
     pub(crate) number: i64,
 }
 

@@ -12,10 +12,11 @@ use crate::db;
 use crate::link::Domain;
 use crate::orphan::Orphan;
 
-/// The time after which a node knows the changes of the others.
+/// How often a node reloads the domains to pick up other nodes' changes.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The targets of a domain for orphan visits, by their [setting](Orphan::setting).
+/// The URLs to which a domain redirects orphan visits, keyed by the name of their
+/// [setting](Orphan::setting).
 pub(crate) type Redirects = BTreeMap<String, Option<String>>;
 
 pub(crate) struct Domains {
@@ -25,7 +26,7 @@ pub(crate) struct Domains {
 
 struct Snapshot {
     domains: Arc<BTreeMap<Domain, Redirects>>,
-    /// When its query started.
+    /// When the query for this snapshot started.
     read_at: Instant,
 }
 
@@ -41,8 +42,9 @@ impl Domains {
 
     /// Returns the domain that a `Host` header names, or else the default domain.
     ///
-    /// `go.example.` and `go.example:443` reach the same server as `go.example`. If they meant the default domain, an
-    /// anonymous client's link would be served in place of the team's.
+    /// A trailing dot and an unknown port are ignored, because `go.example.` and `go.example:443`
+    /// reach the same server as `go.example`. If such spellings fell back to the default domain, an
+    /// anonymous client's link could be served in place of the team's link with the same code.
     pub(crate) fn of_host(&self, host: &str) -> Domain {
         let Ok(host) = host.parse::<Authority>() else { return Domain::DEFAULT };
         let name = host.host().trim_end_matches('.').to_lowercase();
@@ -53,18 +55,19 @@ impl Domains {
         candidates.find(|domain| domains.contains_key(domain)).unwrap_or_default()
     }
 
-    /// Returns where a domain itself sends an orphan visit.
+    /// Returns the URL to which a domain redirects this kind of orphan visit, without falling back
+    /// to the default domain.
     pub(crate) fn redirect(&self, domain: &Domain, orphan: Orphan) -> Option<String> {
         self.all().get(domain)?.get(orphan.setting())?.clone()
     }
 
-    /// Adds a domain if it is new, and changes these of its redirects.
+    /// Adds a domain if it is new, and updates the redirects that appear in `changes`.
     pub(crate) async fn save(&self, domain: &Domain, changes: Redirects) -> Result<(), DbError> {
         db::domains::save(&self.db, domain, changes).await?;
         self.refresh().await
     }
 
-    /// Reads the changes of other nodes. Never returns.
+    /// Polls the database for other nodes' changes. Never returns.
     pub(crate) async fn follow(&self) {
         loop {
             tokio::time::sleep(POLL_INTERVAL).await;
@@ -77,7 +80,8 @@ impl Domains {
     async fn refresh(&self) -> Result<(), DbError> {
         let new = Snapshot::read(&self.db).await?;
 
-        // A slow poll must not undo a change that this node has just saved.
+        // Keep the snapshot whose query started last. Otherwise, a slow poll could overwrite a
+        // change that this node has just saved.
         let mut snapshot = self.snapshot.write();
         if new.read_at >= snapshot.read_at {
             *snapshot = new;

@@ -1,4 +1,4 @@
-//! Errors are problem details (RFC 9457), to which the errors of the database convert.
+//! Errors are problem details (RFC 9457), and database errors convert into them.
 
 use common::Problem;
 use common::db::DbError;
@@ -6,15 +6,16 @@ use http::StatusCode;
 
 pub(crate) type Result<T, E = Problem> = std::result::Result<T, E>;
 
-/// Rejects the input of a client.
+/// Returns a 400 error for invalid input.
 pub(crate) fn invalid(detail: impl Into<String>) -> Problem {
     Problem::new(StatusCode::BAD_REQUEST, "shortener:invalid-link", detail)
 }
 
-/// The error of a write. The operator `?` is for the steps before the commit.
+/// The error of a write, which says whether the write may have happened. `?` converts errors to
+/// `NotStored`, so use it only before the commit.
 pub(crate) enum WriteError {
     NotStored(Problem),
-    /// Perhaps only the reply to the commit was lost.
+    /// The commit reported an error, but it may have succeeded and only lost its reply.
     MaybeStored(Problem),
 }
 

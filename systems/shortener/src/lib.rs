@@ -15,7 +15,7 @@
 
 #![forbid(unsafe_code)]
 
-// The design.
+// The modules described above, and QR codes.
 mod cache;
 mod clicks;
 mod codes;
@@ -25,7 +25,7 @@ mod retention;
 mod statistics;
 mod target;
 
-// The data.
+// Data types.
 mod domains;
 mod link;
 mod orphan;
@@ -47,7 +47,7 @@ use common::{Error, Metrics, Objective, Running, Server, Shutdown};
 use app::App;
 pub use options::Options;
 
-/// Redirects within this latency feel immediate.
+/// The service level objective for requests. A redirect within 100 ms feels immediate.
 const OBJECTIVE: Objective = Objective { target: 0.999, within: Duration::from_millis(100) };
 
 /// Starts the service.

@@ -10,7 +10,7 @@ use crate::rules::Rule;
 /// The longest code or alias.
 pub(crate) const MAX_CODE: usize = 64;
 
-/// The paths of the service that would otherwise be valid codes.
+/// The service's own paths, which cannot be used as codes.
 const RESERVED: [&str; 6] = ["shorten", "team", "rest", "metrics", "healthz", "readyz"];
 
 /// A short URL. Times are milliseconds since 1970.
@@ -31,7 +31,7 @@ pub(crate) struct Link {
     pub(crate) permanent: bool,
     pub(crate) forward_query: bool,
     pub(crate) crawlable: bool,
-    /// Whether the link was created or edited with the key.
+    /// Whether the link was created or edited with the team's API key.
     pub(crate) by_team: bool,
 }
 
@@ -53,14 +53,15 @@ impl Link {
         self.expires_at.is_some_and(|end| end <= now)
     }
 
-    /// Returns whether `new` may take the code of this link. Anonymous clients never may, because
-    /// an expired link can still be on posters.
+    /// Returns whether `new` is allowed to take over this link's code. Only the team can do that,
+    /// and only after this link has expired, because even an expired link can still be printed on
+    /// posters.
     pub(crate) fn yields_to(&self, new: &Self, now: i64) -> bool {
         self.has_expired_at(now) && new.by_team
     }
 
-    /// Estimates the memory of the link. The debug text has all of its strings, and the names of the fields stand in
-    /// for their fixed size.
+    /// Estimates the link's memory use by the length of its `Debug` output. That contains all of
+    /// its strings, and the field names roughly account for the fixed-size parts.
     pub(crate) fn memory_bytes(&self) -> u64 {
         format!("{self:?}").len() as u64
     }
@@ -74,20 +75,23 @@ pub(crate) fn is_code(code: &str) -> bool {
         && !RESERVED.contains(&code)
 }
 
-/// What clicks and tags belong to. Unlike a name, an id is never used again, so a new link inherits nothing.
+/// The id to which a link's clicks and tags refer. Unlike a name, an id is never reused, so a new
+/// link with an old code inherits nothing.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub(crate) struct LinkId(pub(crate) String);
 
 db::newtype!(LinkId(String));
 
 impl LinkId {
-    /// Ids begin with the time, so that new links are neighbors in the index.
+    /// Generates an id that starts with the time, so that new links are inserted next to each other
+    /// in the index.
     pub(crate) fn generate(now: i64) -> Result<Self, getrandom::Error> {
         Ok(Self(format!("{now:x}.{:x}", getrandom::u64()?)))
     }
 }
 
-/// What a visitor looks up: the code, or `code@domain` outside the default domain. Each domain has its own codes.
+/// The key by which a link is looked up. Each domain has its own codes, so the name is
+/// `code@domain`, or just the code in the default domain.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(crate) struct LinkName(String);
 

@@ -1,8 +1,9 @@
 //! Design 2: a write returns when it is durable, and then invalidates the link on all nodes.
 //!
-//! The database decides who gets a name, so nodes need no other coordination. The cache is invalidated after the commit,
-//! because a reader could otherwise put the old row back. It is not updated, because two writers could do that in a
-//! different order than they committed.
+//! The database decides who gets a name, so nodes need no other coordination. We invalidate the
+//! cache after the commit, because a reader could otherwise reload the old row. We do not write the
+//! new value into the cache, because two writers could do that in a different order than they
+//! committed.
 
 use common::db::Db;
 use common::{Problem, jobs};
@@ -14,15 +15,17 @@ use crate::error::{Result, WriteError};
 use crate::link::{self, Domain, Link, LinkId, LinkName};
 use crate::retention::DeleteClicks;
 
-/// The number of collisions after which a node gives up.
+/// How many generated codes a node tries before it gives up on finding a free one.
 const ATTEMPTS: usize = 100;
 
 /// How a new link is committed.
 #[derive(Clone, Copy, PartialEq)]
 pub(crate) enum Commit {
-    /// With its statement if possible, which saves two round trips. After most errors, the link may exist.
+    /// Commit together with the insert where possible, which saves two round trips. After most
+    /// errors, we then cannot tell whether the link was stored.
     Implicit,
-    /// In a step of its own, so an error before that step proves that the link does not exist.
+    /// Commit in a separate step, so that an error before that step proves that the link was not
+    /// stored.
     Explicit,
 }
 
@@ -57,7 +60,8 @@ impl Links {
         }
     }
 
-    /// Needs no invalidation: nobody knows the code yet, and a guess of it is cached only for a second.
+    /// Stores a link under a newly generated code. This needs no cache invalidation, because nobody
+    /// knows the code yet. Even if somebody has guessed it, the miss is cached for only a second.
     async fn create_with_code(
         &self,
         mut link: Link,
@@ -67,8 +71,8 @@ impl Links {
         for _ in 0..ATTEMPTS {
             link.code = self.codes.next(length).await.map_err(Problem::unavailable)?;
 
-            // A code can happen to be a path of the service, an alias that a client has chosen, or
-            // a code from an earlier epoch.
+            // Try the next code if this one is unusable. It can happen to be one of the service's
+            // paths, an alias that a client has chosen, or a code from an earlier epoch.
             if link::is_code(&link.code)
                 && !self.would_hide_another(&link).await?
                 && self.insert(&link, commit).await?
@@ -79,8 +83,9 @@ impl Links {
         Err(Problem::unavailable(format!("found no free code of {length} characters")).into())
     }
 
-    /// Returns whether a link of another domain has a code that is taken in the default domain.
-    /// The links of the default domain work on all domains, so the new link would get their visits.
+    /// Returns whether `link` is on a custom domain, and its code is taken in the default domain.
+    /// The default domain's links work on all domains, so the new link would capture some of the
+    /// existing link's visits.
     async fn would_hide_another(&self, link: &Link) -> Result<bool, WriteError> {
         if link.domain.is_default() {
             return Ok(false);
@@ -105,7 +110,8 @@ impl Links {
     }
 
     async fn create_with_alias(&self, link: Link) -> Result<Option<Link>, WriteError> {
-        // The database's clock, so that a node whose clock is ahead cannot give away a link that still works.
+        // Use the database's clock, so that a node whose clock is ahead cannot give away the code
+        // of a link that has not expired yet.
         let now = self.db.now().await?;
 
         let claim = |old: Option<Link>| match old {
@@ -116,7 +122,8 @@ impl Links {
         Ok(is_created.then_some(link))
     }
 
-    /// Replaces the link of a name with the result of `change`, in one transaction. `None` means no link.
+    /// Replaces the link under `name` with the result of `change`, in one transaction. Both the
+    /// argument and the result of `change` are `None` if there is no link.
     ///
     /// Returns whether something has changed.
     pub(crate) async fn change(
@@ -134,7 +141,8 @@ impl Links {
         if let Some(old) = &old {
             db::links::delete(&mut tx, &old.id).await?;
 
-            // A popular link has too many clicks for one transaction.
+            // If the old link is gone for good, delete its clicks in a background job, because a
+            // popular link has too many for one transaction.
             if new.as_ref().is_none_or(|new| new.id != old.id) {
                 jobs::enqueue(&mut tx, &DeleteClicks(old.id.clone())).await?;
             }
@@ -146,7 +154,8 @@ impl Links {
             return Ok(false);
         }
 
-        // A commit that reports an error may still have happened.
+        // Invalidate even if the commit fails, because a commit that reports an error may still
+        // have succeeded.
         let committed = tx.commit().await;
         self.cache.invalidate(name);
         committed.map_err(WriteError::of_commit)?;

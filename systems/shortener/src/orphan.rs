@@ -34,7 +34,8 @@ impl Orphan {
         }
     }
 
-    /// Returns the id under which such visits are stored like the clicks of a link. No link has it.
+    /// Returns the pseudo link id under which such visits are stored as clicks. It starts with `!`,
+    /// so it cannot collide with a real link's id.
     pub(crate) fn id(self) -> LinkId {
         LinkId(format!("!{}", self.name()))
     }

@@ -1,7 +1,8 @@
 //! QR codes. Drawing one takes far more CPU time than a redirect.
 //!
-//! On the async threads, a single client within its rate limit could therefore delay all requests. So other threads draw
-//! them, and a fair bulkhead gives each client one at a time.
+//! If we drew them on the async runtime's threads, a single client could delay all requests without
+//! exceeding its rate limit. So we draw them on blocking threads, and a fair bulkhead lets each
+//! client draw only one at a time.
 
 use std::time::Duration;
 
@@ -13,9 +14,10 @@ use voussoir::breaker::Bulkhead;
 
 use crate::error::{Result, invalid};
 
-/// Two, so that one is left while a client keeps the other one busy.
+/// The number of QR codes that are drawn at once. With two, one slot stays free while a client
+/// keeps the other busy.
 const THREADS: u32 = 2;
-/// Long enough for a page that shows many codes.
+/// How long a request can wait for its turn. It is long enough for a page that shows many QR codes.
 const MAX_WAIT: Duration = Duration::from_secs(5);
 
 pub(crate) struct QrCodes {

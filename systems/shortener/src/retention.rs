@@ -1,7 +1,8 @@
 //! Design 7: nothing that anonymous clients send is stored without a bound.
 //!
-//! Each kind of data has two bounds. One for each client keeps a flood from displacing the data of others. One for all
-//! clients protects the disk, because an attacker can have many addresses.
+//! Each kind of data has two bounds. The per-client bound keeps one client's flood from displacing
+//! other clients' data. The global bound protects the disk, because an attacker can have many
+//! addresses.
 //!
 //! | Data | For each client | For all clients |
 //! |---|---|---|
@@ -10,7 +11,8 @@
 //! | details of orphan visits | the same budget | the newest [`KEEP_ORPHANS`] of each kind |
 //! | counts of clicks | beyond that budget, one row per link and hour | one row per link after [`KEEP_MINUTES`] |
 //!
-//! Old rows are deleted in small batches, because all other writes to SQLite wait for each of them.
+//! Old rows are deleted in small batches, because with SQLite, all other writes have to wait for
+//! each batch.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -30,12 +32,14 @@ use crate::links::Links;
 use crate::options::Options;
 use crate::orphan::Orphan;
 
-/// The bytes of details that one client may add. That is about 600 clicks of a browser.
+/// The bytes of click details that one client can store per hour, which is about 600 clicks from a
+/// browser.
 const DETAILS_PER_HOUR: u32 = 256 << 10;
 
 const KEEP_ORPHANS: u32 = 5_000;
 
-/// The statistics show 24 hours.
+/// How long counts are kept by the minute before they are rolled up. This must cover the 24 hours
+/// that the statistics show.
 const KEEP_MINUTES: i64 = 48 * 60;
 
 const SWEEP_INTERVAL: Duration = Duration::from_secs(60);
@@ -43,7 +47,7 @@ const SWEEP_INTERVAL: Duration = Duration::from_secs(60);
 /// The maximum number of rows that one transaction deletes.
 const BATCH: u64 = 2_000;
 
-/// Deletes the clicks of a link that no longer exists.
+/// A job that deletes the clicks of a link that no longer exists.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct DeleteClicks(pub(crate) LinkId);
 
@@ -60,8 +64,9 @@ pub(crate) struct Retention {
     details: RateLimiter,
     keep_clicks: u32,
     max_public_links: u32,
-    /// The last count of the database, and the links that this node has created since. An exact count would make all
-    /// nodes wait for one row.
+    /// An estimate of the number of anonymous links: the last count from the database, plus the
+    /// links that this node has created since. An exact counter would make all nodes wait for one
+    /// row.
     public_links: AtomicU64,
 }
 
@@ -82,7 +87,7 @@ impl Retention {
         self.details.check_n(client, bytes).is_allowed()
     }
 
-    /// Rejects the link of a client without the key if there are too many of them.
+    /// Fails with 507 if the limit on anonymous links (`--max-public-links`) has been reached.
     pub(crate) fn admit_public_link(&self) -> Result<(), Problem> {
         if self.public_links.load(Ordering::Relaxed) < self.max_public_links.into() {
             return Ok(());
@@ -95,10 +100,12 @@ impl Retention {
         self.public_links.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// Applies the global bounds. Each node does so, which needs no leader. Never returns.
+    /// Enforces the global bounds once a minute. Every node does this, so no leader is needed.
+    /// Never returns.
     pub(crate) async fn run(&self, links: &Links) {
         loop {
-            // Deleting needs space for the log of the database, even on a disk that is almost full.
+            // Let the deletions use the disk's reserve, because even deleting needs space in the
+            // database's log, and it has to work when the disk is almost full.
             if let Err(error) = disk::with_reserve(self.sweep()).await {
                 tracing::warn!(%error, "cannot delete old clicks");
             }
@@ -125,9 +132,11 @@ impl Retention {
         Ok(())
     }
 
-    /// Deletes expired anonymous links until a tenth of the capacity is free. The others keep returning 410.
+    /// Deletes expired anonymous links until a tenth of `--max-public-links` is free. The remaining
+    /// expired links keep returning 410.
     ///
-    /// Their codes are not generated again, because the counter only grows.
+    /// The counter never goes back within an epoch, so a deleted link's code can only be generated
+    /// again by chance, such as with a new epoch's secret.
     async fn delete_expired(&self, links: &Links) -> Result<(), Problem> {
         let target = u64::from(self.max_public_links) * 9 / 10;
 
@@ -143,11 +152,13 @@ impl Retention {
                 return Ok(());
             }
 
-            // Meanwhile, the team may have edited the link, or a new link may have taken its name.
+            // Check each link again under its lock. Since the query, the team may have edited it,
+            // or a new link may have taken its name.
             let stays = |link: &Link| link.by_team || !link.has_expired_at(now);
             for name in names {
                 links.change(&name, |link| link.filter(stays)).await?;
-                // Even if another node was first. Otherwise, each node would delete the whole excess.
+                // Decrement our estimate even if another node has already deleted this link.
+                // Otherwise, each node would go on to delete the whole excess by itself.
                 self.public_links.fetch_sub(1, Ordering::Relaxed);
             }
         }
@@ -160,12 +171,13 @@ impl Retention {
         Ok(())
     }
 
-    /// Runs the jobs that deleted links leave behind.
+    /// Starts the worker for [`DeleteClicks`] jobs.
     pub(crate) fn spawn_worker(&self, jobs: &Jobs) {
         let db = self.db.clone();
         jobs.spawn(QueueOptions::default(), move |DeleteClicks(link), _| {
             let db = db.clone();
-            // If an attempt times out, the next one continues where it ended.
+            // Each batch commits separately, so if an attempt times out, the next one continues
+            // where it left off.
             async move { Ok(delete_clicks(&db, link).await.map(drop)?) }
         });
     }

@@ -1,4 +1,5 @@
-//! Rules that send some visitors of a link to another target. They have the JSON form of Shlink.
+//! Redirect rules, which send some of a link's visitors to a different target. They use Shlink's
+//! JSON format.
 
 use http::header::{ACCEPT_LANGUAGE, USER_AGENT};
 use jiff::Timestamp;
@@ -8,13 +9,13 @@ use voussoir::tower::Network;
 
 use crate::visit::{BROWSERS, DEVICES, Visit, browser, device};
 
-/// A target for the visits that meet all conditions.
+/// A rule that sends a visit to `long_url` if it meets all of the conditions.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Rule {
     pub(crate) long_url: String,
     pub(crate) conditions: Vec<Condition>,
-    /// The position among the rules of the link, from 1.
+    /// The rule's position in the link's list of rules, starting at 1.
     #[serde(default)]
     pub(crate) priority: usize,
 }
@@ -70,7 +71,8 @@ impl Condition {
         match self.r#type {
             Kind::Device => device(agent).is_some_and(|names| names.contains(&value)),
             Kind::Browser => browser(agent).eq_ignore_ascii_case(value),
-            // Only the first language counts, because most browsers also accept English.
+            // Match only the first language in `Accept-Language`. Most browsers also list English
+            // further down, so a rule for English would otherwise match nearly everybody.
             Kind::Language => {
                 let parts = |tag: &str| tag.to_lowercase().replace(['_', ',', ';'], "-") + "-";
                 parts(visit.header(ACCEPT_LANGUAGE)).starts_with(&parts(value))

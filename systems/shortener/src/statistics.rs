@@ -1,8 +1,9 @@
 //! Design 6: all readers of a link's statistics share one query.
 //!
-//! The statistics page of a viral link is public and reloads itself, and its queries cost far more than a redirect. With
-//! a short TTL and single flight, their cost no longer depends on the number of readers. Totals come from the counts,
-//! and the breakdowns from a sample of the newest clicks, so it does not depend on the number of clicks either.
+//! A viral link's statistics page is public and reloads itself, and its queries cost far more than
+//! a redirect. With a short TTL and single flight, that cost does not depend on the number of
+//! readers. It does not depend on the number of clicks either, because totals come from the stored
+//! counts, and breakdowns from a sample of the newest clicks.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashSet};
@@ -22,10 +23,12 @@ use crate::error::Result;
 use crate::link::LinkId;
 use crate::visit::browser;
 
-/// Short enough to look live. However many visitors watch a link, it costs one load in this time.
+/// How long statistics are cached, which is short enough to look live. However many visitors watch
+/// a link, it is loaded only once in this time.
 const TTL: Duration = Duration::from_secs(2);
 
-/// The clicks from which the breakdowns are made.
+/// The sample of newest clicks from which the breakdowns by referrer, browser, and network are
+/// computed.
 const SAMPLE: Page = Page { size: 1_000, number: 1 };
 
 #[derive(Serialize)]
@@ -45,7 +48,7 @@ pub(crate) struct StatisticsCache {
 
 impl StatisticsCache {
     pub(crate) fn new(db: Db) -> Result<Self, Error> {
-        // Few links are watched within one TTL.
+        // A small cache is enough, because few links have their statistics read within one TTL.
         Ok(Self { db, entries: Cache::builder(1_000).ttl(TTL).build()? })
     }
 

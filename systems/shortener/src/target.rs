@@ -9,7 +9,8 @@ use url::{Url, form_urlencoded};
 use crate::link::Link;
 use crate::visit::Visit;
 
-/// Returns the URL of the first rule that matches, or else that of the link, with the parameters of the visit.
+/// Returns the URL to redirect a visit to, which is that of the first matching rule, or else the
+/// link's own. If the link has `forward_query` set, the visit's query parameters are added.
 pub(crate) fn choose(link: &Link, visit: &Visit) -> String {
     let rule = link.rules.iter().find(|rule| rule.matches(visit));
     let target = rule.map_or(&link.url, |rule| &rule.long_url);
@@ -23,8 +24,9 @@ pub(crate) fn choose(link: &Link, visit: &Visit) -> String {
 
 /// Adds the parameters of `query` that `target` does not have.
 ///
-/// Anybody can append to a short URL, so a visit must not turn `?to=alice` into `?to=mallory`. All parameters keep their
-/// spelling, because some sites sign it.
+/// Anybody can append a query to a short URL, so a visit must not be able to turn the target's
+/// `?to=alice` into `?to=mallory`. Parameters are copied without re-encoding them, because some
+/// sites sign their exact spelling.
 fn add_parameters(target: &str, query: &str) -> String {
     let Ok(mut url) = Url::parse(target) else { return target.to_owned() };
     let own = url.query().unwrap_or_default();
@@ -38,12 +40,14 @@ fn add_parameters(target: &str, query: &str) -> String {
     url.into()
 }
 
-/// Returns the names of the parameters, in one form for the spellings that common servers take for the same name:
-/// `to`, `TO`, `t%6F`, `to[]`, `[to]`, and a `to` after a semicolon.
+/// Returns the normalized names of the parameters in a query. Spellings that common servers treat
+/// as the same name become equal, such as `to`, `TO`, `t%6F`, `to[]`, `[to]`, and a `to` after a
+/// semicolon.
 fn names(query: &str) -> impl Iterator<Item = String> {
     let pairs = query.split(';').flat_map(|part| form_urlencoded::parse(part.as_bytes()));
     pairs.flat_map(|(name, _)| {
-        // PHP ends a name at a null byte, and reads dots, spaces, and a bracket that is never closed as underscores.
+        // Normalize as PHP does, which cuts a name off at a NUL byte, and turns dots, spaces, and
+        // an unclosed bracket into underscores.
         let whole = name.split('\0').next().unwrap_or_default();
         let base =
             whole.trim_start_matches(['[', ']']).split(['[', ']']).next().unwrap_or_default();

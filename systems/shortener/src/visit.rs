@@ -6,8 +6,9 @@ use voussoir::tower::Network;
 
 use crate::link::Domain;
 
-/// Parts of `User-Agent`, with their operating system and kind of device. Most agents name several, so the
-/// order matters.
+/// Substrings of `User-Agent`, each with the operating system and the kind of device that it
+/// indicates. The first match wins, so the order matters: Android's user agent also contains
+/// `Linux`, for example.
 pub(crate) const DEVICES: [(&str, [&str; 2]); 7] = [
     ("Android", ["android", "mobile"]),
     ("iPhone", ["ios", "mobile"]),
@@ -18,7 +19,8 @@ pub(crate) const DEVICES: [(&str, [&str; 2]); 7] = [
     ("Linux", ["linux", "desktop"]),
 ];
 
-/// Parts of `User-Agent`, with their browser. The order matters here, too.
+/// Substrings of `User-Agent`, each with the browser that they indicate. The first match wins,
+/// because Edge's user agent also contains `Chrome`, for example.
 pub(crate) const BROWSERS: [(&[&str], &str); 6] = [
     (&["Firefox", "FxiOS"], "Firefox"),
     (&["Edg"], "Edge"),
@@ -59,7 +61,8 @@ impl Visit {
         network.map(|network| network.to_string()).unwrap_or_default()
     }
 
-    /// Returns whether a program only looks at the link, for example to show a preview.
+    /// Returns whether the request comes from a program instead of a person's click, for example to
+    /// build a link preview.
     pub(crate) fn is_automatic(&self) -> bool {
         self.method != Method::GET || bots::is_automatic(&self.headers)
     }

@@ -1,4 +1,5 @@
-//! The extractors that say who sends a request, and under which address it has reached the service.
+//! The extractors that determine who has sent a request, and which address they used to reach the
+//! service.
 
 use std::sync::Arc;
 
@@ -15,7 +16,7 @@ use crate::error::{Result, invalid};
 use crate::link::{Domain, Link};
 use crate::visit::Visit;
 
-/// The header with the API key of the team, which is the only credential of the system.
+/// The header with the team's API key, which is the system's only credential.
 pub(super) const KEY_HEADER: &str = "x-api-key";
 
 /// A client of the API, with or without the key.
@@ -24,9 +25,10 @@ pub(super) struct Caller {
     pub(super) app: Arc<App>,
     pub(super) is_team: bool,
     has_wrong_key: bool,
-    /// Whom limits and idempotency keys belong to: the team, or the network of an anonymous client.
+    /// The key for this caller's rate limit and idempotency keys: `team`, or an anonymous client's
+    /// network.
     pub(super) owner: String,
-    /// The start of the short URLs of the default domain.
+    /// The base URL of the default domain's short URLs.
     base: Url,
 }
 
@@ -48,7 +50,8 @@ impl Caller {
 
     /// Rejects a wrong key, and anonymous clients if the service is private.
     pub(super) fn admit(&self) -> Result<()> {
-        // Otherwise, a script with an old key would silently create anonymous links.
+        // Reject a wrong key instead of treating the caller as anonymous. Otherwise, a script with
+        // an outdated key would silently create anonymous links.
         if self.has_wrong_key {
             let detail = "The key is wrong. Sign in again, or check the header X-Api-Key.";
             return Err(Problem::new(StatusCode::UNAUTHORIZED, "shortener:wrong-key", detail));
@@ -64,7 +67,8 @@ impl Caller {
         self.base_of(&link.domain) + &link.code
     }
 
-    /// Returns the name of a domain, which for the default one is the address that this client has used.
+    /// Returns a domain's host. The default domain has no name, so it gets the host from
+    /// `--public-url`, or else the one that this client has used.
     pub(super) fn host_of<'a>(&'a self, domain: &'a Domain) -> &'a str {
         if domain.is_default() { self.base.authority() } else { &domain.0 }
     }
@@ -87,8 +91,8 @@ impl Caller {
     }
 }
 
-/// Keeps the caller in the extensions of the request, so that later middleware sees it, and a wrong key counts only
-/// once.
+/// Extracts the caller, and caches it in the request's extensions. Later middleware can then read
+/// it, and a wrong key counts only once toward the limit on guesses.
 impl FromRequestParts<Arc<App>> for Caller {
     type Rejection = Problem;
 

@@ -11,27 +11,34 @@ use crate::app::App;
 use crate::error::WriteError;
 use crate::links::Commit;
 
-/// Enough for any new link. An error can echo its request, so a client could otherwise store 64 KiB with each key.
+/// The maximum size of a stored response, which is enough for any new link. Errors can echo the
+/// request, so without this limit, a client could store 64 KiB with each key.
 const MAX_RESPONSE: usize = 2 << 10;
 
-/// Creates middleware that stores its responses in Redis if the nodes have one, and otherwise in memory.
+/// Creates the idempotency middleware. It stores responses in Redis if that is configured, and
+/// otherwise in memory.
 #[cfg_attr(not(feature = "redis"), expect(unused_variables))]
 pub(super) fn layer(app: &App) -> IdempotencyLayer {
     #[cfg(feature = "redis")]
     if let Some(redis) = app.redis.get() {
-        // With the epoch, a restored backup does not replay the responses for links that it has lost.
+        // Put the database's epoch in the name, so that after a restore, we do not replay responses
+        // for links that were lost.
         let name = format!("shortener:{}", app.db.identity().epoch);
-        // With the largest responses, a client can take 20 MiB of Redis.
+        // Allow 10,000 responses per client. At 2 KiB each, one client can take up to 20 MiB of
+        // Redis.
         let responses = voussoir::redis::SharedIdempotencyTable::new(redis, &name, 10_000);
         return IdempotencyLayer::by_key(responses, owner).max_response(MAX_RESPONSE);
     }
 
-    // A client can store thousands of responses, and it takes 32 clients to fill the table.
+    // With 8 MiB per client and 256 MiB in total, each client can store thousands of responses, and
+    // it takes 32 clients to fill the table.
     IdempotencyLayer::by_key(IdempotencyTable::new(256 << 20, 8 << 20), owner)
         .max_response(MAX_RESPONSE)
 }
 
-/// Without proof that its link was not stored, a request that fails in an outage would block its key for a day.
+/// Chooses an explicit commit for a request with an idempotency key. If such a request fails during
+/// an outage, we need to know that its link was not stored, or its key would stay blocked for a
+/// day.
 pub(super) fn commit_for(request: &HeaderMap) -> Commit {
     if request.contains_key("idempotency-key") { Commit::Explicit } else { Commit::Implicit }
 }
@@ -45,7 +52,7 @@ impl IntoResponse for WriteError {
     }
 }
 
-/// Adds the reason to a rejection by the middleware.
+/// Adds a problem body with the reason to a rejection from the idempotency middleware.
 pub(super) async fn explain(response: Response) -> Response {
     let Some(refusal) = response.extensions().get::<Refusal>() else { return response };
     let problem = Problem::new(refusal.status(), "shortener:idempotency", refusal.to_string());

@@ -1,4 +1,4 @@
-//! The pages. Their files are in the directory `web`.
+//! The web pages, whose files are in the `web` directory.
 
 use std::sync::LazyLock;
 

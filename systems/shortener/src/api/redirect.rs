@@ -1,5 +1,6 @@
-//! `GET /{code}`: the redirect, and what belongs to it: `/{code}+` (statistics), `/{code}.json` (the same for programs),
-//! and `/{code}.svg` (a QR code). Also handles the visits that reach no link.
+//! The redirect at `GET /{code}`, and its companions: `/{code}+` (the statistics page),
+//! `/{code}.json` (the statistics as JSON), and `/{code}.svg` (a QR code). This module also handles
+//! visits that match no link.
 
 use std::sync::Arc;
 
@@ -20,8 +21,8 @@ use crate::orphan::Orphan;
 use crate::visit::Visit;
 use crate::{db, target};
 
-/// The longest time for which browsers cache a permanent redirect, in seconds. Meanwhile, their clicks are not counted,
-/// and they do not notice a change of the link.
+/// The longest time, in seconds, for which browsers are allowed to cache a permanent redirect.
+/// During that time, we cannot count their clicks, and they do not notice if the link changes.
 const MAX_AGE: i64 = 24 * 3600;
 
 pub(super) async fn answer(
@@ -29,7 +30,7 @@ pub(super) async fn answer(
     Path(path): Path<String>,
     visit: Visit,
 ) -> Result<Response> {
-    // Users and programs often add a slash.
+    // Ignore trailing slashes, which users and programs often add.
     let path = path.trim_end_matches('/');
     let (code, suffix) = path.split_at(path.find(['+', '.']).unwrap_or(path.len()));
     if !link::is_code(code) || !["", "+", ".json", ".svg"].contains(&suffix) {
@@ -61,7 +62,8 @@ pub(super) async fn robots(State(app): State<Arc<App>>, visit: Visit) -> Result<
     Ok(format!("User-agent: *\n{}Disallow: /\n", allowed.concat()))
 }
 
-/// As in Shlink, the links of the default domain work on all domains.
+/// Looks up a code on a domain, and falls back to the default domain. As in Shlink, the default
+/// domain's links work on all domains.
 async fn find(app: &App, code: &str, domain: &Domain) -> Result<Option<Arc<Link>>> {
     let link = app.cache.get(&LinkName::new(code, domain)).await?;
     if link.is_some() || domain.is_default() {
@@ -93,7 +95,8 @@ async fn statistics(caller: &Caller, link: &Link) -> Result<Response> {
     caller.admit()?;
     let clicks = caller.app.statistics.get(&link.id).await?;
 
-    // The statistics must not reveal a target that the redirect would reject.
+    // Show the target to the public only if anybody could get it from the redirect. Otherwise, the
+    // statistics would bypass the link's dates, click limit, or rules.
     let is_open =
         link.is_valid_at(time::now()) && link.max_clicks.is_none() && link.rules.is_empty();
 
@@ -108,12 +111,13 @@ async fn statistics(caller: &Caller, link: &Link) -> Result<Response> {
 async fn qr_code(app: &App, url: String) -> Result<Response> {
     let svg = app.qr_codes.draw(url).await?;
 
-    // Not for shared caches, because the URL depends on headers of the request.
+    // Forbid shared caching, because the encoded URL depends on request headers such as `Host`.
     let headers = [(CONTENT_TYPE, "image/svg+xml"), (CACHE_CONTROL, "private, max-age=86400")];
     Ok((headers, svg).into_response())
 }
 
-/// Responds to a visit to a missing link. Browsers get a page, because they would show a problem as JSON.
+/// Responds to a visit that finds no usable link. Browsers get an HTML page, because they would
+/// display problem details as raw JSON.
 fn missing(app: &App, visit: &Visit, orphan: Orphan, status: StatusCode) -> Response {
     if let Some(redirect) = count_orphan(app, visit, orphan) {
         return redirect;
@@ -130,7 +134,8 @@ fn missing(app: &App, visit: &Visit, orphan: Orphan, status: StatusCode) -> Resp
     Problem::new(status, name, format!("{title}.")).into_response()
 }
 
-/// Counts a visit without a link, and returns the redirect that the team has set for it, if any.
+/// Counts a visit that matches no link, and returns the redirect that the team has configured for
+/// such visits, if any.
 fn count_orphan(app: &App, visit: &Visit, orphan: Orphan) -> Option<Response> {
     app.clicks.count(&orphan.id(), &visit.domain, visit);
 

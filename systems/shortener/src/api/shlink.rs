@@ -1,4 +1,5 @@
-//! Version 3 of the REST API of Shlink, another URL shortener, so that its clients work. The team page uses it, too.
+//! Version 3 of the REST API of Shlink, another URL shortener. We implement it so that Shlink's
+//! clients work, and our team page uses it, too.
 
 mod domains;
 mod edit;
@@ -28,7 +29,8 @@ use crate::app::App;
 use crate::error::Result;
 use error::{Answer, problem};
 
-/// The version of Shlink that clients see. From 4.3 on, they offer rules by location.
+/// The version of Shlink that we report to clients. If we claimed 4.3 or later, they would offer
+/// rules by location, which we do not support.
 const VERSION: &str = "4.2.0";
 
 pub(super) fn routes(app: &Arc<App>) -> Routes<Arc<App>> {
@@ -36,7 +38,8 @@ pub(super) fn routes(app: &Arc<App>) -> Routes<Arc<App>> {
         .route_layer(map_request_with_state(Arc::clone(app), authorize))
         .route("/health", get(health));
 
-    // Without these, `/{*code}` would answer, and count an orphan visit.
+    // Answer all other paths below `/rest` with 404. Otherwise, they would match `/{*code}`, and be
+    // counted as orphan visits.
     let unknown = || any(async || StatusCode::NOT_FOUND);
     Routes::new()
         .nest("/rest/v3", api)
@@ -45,12 +48,14 @@ pub(super) fn routes(app: &Arc<App>) -> Routes<Arc<App>> {
         .route("/rest/", unknown())
         .route("/rest/{*path}", unknown())
         .route_layer(map_response(error::as_json))
-        // Any page may call the API: it needs the key, which browsers never add on their own.
+        // Allow calls from any origin. That is safe because the API needs the key in a header,
+        // which browsers never add on their own.
         .route_layer(CorsLayer::very_permissive())
 }
 
 fn team_routes() -> Routes<Arc<App>> {
-    // A search can scan a whole table. Half of SQLite's connections for reading stay free for redirects.
+    // Run at most two reports at a time, because a search can scan a whole table. That leaves half
+    // of SQLite's read connections free for redirects.
     let reports = Bulkhead::builder(2).queue(64, Duration::from_secs(10)).build();
     let report = |route: Route<_>| {
         route.cost(REPORT).layer(from_fn_with_state(reports.clone(), with_permit))
@@ -114,7 +119,8 @@ async fn authorize(caller: Caller, request: Request) -> Result<Request> {
         return Err(problem(StatusCode::UNAUTHORIZED, name, detail));
     }
 
-    // No name contains this character, and PostgreSQL refuses to look for it.
+    // Answer 404 for a path with a NUL character. No name contains one, and PostgreSQL would fail
+    // the query.
     if request.uri().path().contains("%00") {
         return Err(error::not_found("short-url"));
     }

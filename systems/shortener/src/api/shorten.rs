@@ -25,7 +25,8 @@ use crate::codes;
 use crate::error::{Result, WriteError};
 use crate::link::Link;
 
-/// Enough for the longest URL, even if JSON escapes each of its characters.
+/// The maximum size of a request body. It is enough for the longest URL, even if JSON escapes each
+/// of its characters.
 const MAX_BODY: u64 = 64 << 10;
 
 #[derive(Deserialize)]
@@ -33,7 +34,7 @@ const MAX_BODY: u64 = 64 << 10;
 struct NewLink {
     url: String,
     alias: Option<String>,
-    /// Seconds.
+    /// The link's lifetime in seconds.
     expires_in: Option<NonZero<u32>>,
     #[serde(default)]
     permanent: bool,
@@ -41,8 +42,8 @@ struct NewLink {
 }
 
 pub(super) fn routes(app: &Arc<App>) -> Result<Routes<Arc<App>>, Error> {
-    // The last layer runs first. The origin and the key come before the limit, so that other sites and clients who may
-    // not create links cannot use up the limit of an address.
+    // The layer added last runs first. The origin and the API key are checked before the rate
+    // limit, so that cross-site or unauthorized requests cannot use up an address's limit.
     let route = post(shorten)
         .cost(WRITE)
         .max_body(MAX_BODY)
@@ -102,7 +103,7 @@ fn rate_limit(limits: &[Limit]) -> Result<RateLimitLayer, Error> {
     Ok(layer.plan(|request| request.extensions.get::<Caller>()?.is_team.then_some("team")))
 }
 
-/// Returns the owner of the caller that [`admit`] has found.
+/// Returns the `owner` of the [`Caller`] that [`admit`] has left in the request's extensions.
 pub(super) fn owner(request: &Parts) -> Option<Cow<'_, str>> {
     Some(request.extensions.get::<Caller>()?.owner.as_str().into())
 }

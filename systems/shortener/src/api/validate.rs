@@ -5,13 +5,14 @@ use url::Url;
 use crate::error::{Result, invalid};
 use crate::link::{Domain, MAX_CODE, is_code};
 
-/// The longest URL. Browsers and servers accept at least 8,000 characters.
+/// The maximum length of a URL in bytes. Browsers and servers accept at least 8,000.
 const MAX_URL: usize = 8_000;
 
 /// The longest title, tag, or domain, in bytes.
 const MAX_TEXT: usize = 512;
 
-/// Validates a target. `bases` are the prefixes of the short URLs of all domains.
+/// Validates and normalizes a link's target URL. `bases` are the base URLs of all our domains,
+/// which a target must not point back to.
 pub(super) fn target(url: &str, mut bases: impl Iterator<Item = Url>) -> Result<String> {
     at_most(MAX_URL, url.len(), "bytes in the URL")?;
     let url = Url::parse(url).map_err(|_| {
@@ -29,12 +30,14 @@ pub(super) fn target(url: &str, mut bases: impl Iterator<Item = Url>) -> Result<
         return Err(invalid("The URL is itself a short URL, so redirects could loop."));
     }
 
-    // Percent-encoding can triple the length.
+    // Check the length again, because parsing has percent-encoded the URL, which can triple its
+    // length.
     at_most(MAX_URL, url.as_str().len(), "bytes in the encoded URL")?;
     Ok(url.into())
 }
 
-/// Returns the host and the port, with one name for this machine.
+/// Returns a URL's host and port. `127.0.0.1` and `[::1]` become `localhost`, so that the three
+/// compare equal.
 fn server(url: &Url) -> (&str, Option<u16>) {
     let host = url.host_str().unwrap_or_default().trim_end_matches('.');
     (if matches!(host, "127.0.0.1" | "[::1]") { "localhost" } else { host }, url.port())
@@ -50,7 +53,7 @@ pub(super) fn alias(alias: String) -> Result<String> {
     )))
 }
 
-/// Validates a title, and removes its control characters.
+/// Checks the length of a title, tag, or domain, and replaces its control characters with spaces.
 pub(super) fn text(text: &str) -> Result<String> {
     at_most(MAX_TEXT, text.len(), "bytes in a title, tag, or domain")?;
     Ok(text.replace(char::is_control, " ").trim().to_owned())
@@ -71,7 +74,8 @@ pub(super) fn domain(domain: &str) -> Result<Domain> {
         return Err(error());
     }
 
-    // Browsers leave out the default ports of HTTP and HTTPS.
+    // Drop port 443, as the parser has already done for port 80, because browsers omit default
+    // ports from the `Host` header.
     let port = url.port().filter(|port| *port != 443);
     Ok(Domain(port.map_or_else(|| host.to_owned(), |port| format!("{host}:{port}"))))
 }

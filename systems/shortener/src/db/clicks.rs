@@ -1,4 +1,4 @@
-//! The details of single clicks, in the table `clicks`.
+//! The details of individual clicks, in the `clicks` table.
 
 use common::db::{self, Db, Sql, Tx, sql};
 use http::header::{REFERER, USER_AGENT};
@@ -7,14 +7,16 @@ use super::{Page, Result, Scope};
 use crate::link::{Domain, LinkId};
 use crate::visit::Visit;
 
-/// The maximum number of bytes that are stored of each string that a visitor chooses.
+/// The maximum number of bytes that we store of each visitor-controlled string, such as the
+/// referrer.
 const MAX_FIELD: usize = 512;
 
-/// About what a row takes in the table and its indexes, in addition to these strings.
+/// The approximate bytes that a row takes in the table and its indexes, not counting those strings.
 const ROW_OVERHEAD: usize = 200;
 
 db::id!(
-    /// A random number, so that nodes need no coordination, and a retry stores no click twice.
+    /// The id of a click. It is random so that nodes need no coordination, and it lets a retried
+    /// batch skip clicks that are already stored.
     pub(crate) ClickId
 );
 
@@ -48,16 +50,17 @@ impl Click {
         }
     }
 
-    /// Returns about how many bytes the click takes, which is less than 2,000.
+    /// Returns the approximate size of the stored click, which is always less than 2,000 bytes.
     pub(crate) fn stored_bytes(&self) -> u32 {
         (ROW_OVERHEAD + self.url.len() + self.agent.len() + self.referrer.len()) as u32
     }
 }
 
-/// Whose clicks a statement is about.
+/// A selection of links whose clicks a query covers.
 pub(crate) enum Source {
     All,
-    /// The links that exist. The clicks of a deleted link stay in the tables for a moment.
+    /// All existing links. Unlike `All`, this excludes orphan visits, and the clicks of deleted
+    /// links that have not been cleaned up yet.
     AllLinks,
     Link(LinkId),
     AnyOf(Vec<LinkId>),
@@ -114,7 +117,8 @@ pub(crate) async fn count(db: &Db, source: &Source, scope: &Scope) -> Result<i64
     db.one(query).await
 }
 
-/// Returns the time of the click that follows the `newest` ones, if there are more than those.
+/// Returns the time of the most recent click that is not among the `newest` most recent ones, or
+/// `None` if there are not that many.
 pub(crate) async fn time_after_newest(
     db: &Db,
     source: &Source,

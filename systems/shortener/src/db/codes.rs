@@ -6,13 +6,14 @@ use common::db::{Db, sql};
 
 use super::Result;
 
-/// Returns the secret of the current epoch. The first node's `proposal` becomes that secret.
+/// Returns the secret for the current epoch. If there is none yet, the first node to get here
+/// stores its `proposal` as the secret.
 pub(crate) async fn secret(db: &Db, proposal: &str) -> Result<String> {
-    // Older versions stored their only secret as `codes`. It is not carried over, because such a
-    // database may be a restored backup.
+    // Secrets are stored under their epoch. Older versions stored a single secret under the name
+    // `codes`, which we do not reuse, because such a database may be a restored backup.
     let epoch = db.identity().epoch;
 
-    // A read comes first, so that a node also starts on a full disk.
+    // Try a read before writing, so that a node can still start when the disk is full.
     let select = || sql!("select value from secrets where name = :epoch", epoch);
     if let Some(secret) = db.optional(select()).await? {
         return Ok(secret);

@@ -1,6 +1,8 @@
-//! The numbers of clicks, in the table `click_counts`. They are exact even where the details were never stored.
+//! The click counts, in the `click_counts` table. They also include the clicks whose details were
+//! not stored.
 //!
-//! Inserts skip links that have been deleted meanwhile, because nothing would delete these rows again.
+//! Inserts skip links that have been deleted in the meantime, because nothing would ever clean up
+//! their rows.
 
 use std::collections::BTreeMap;
 
@@ -29,7 +31,8 @@ impl Minute {
     }
 }
 
-/// An increment that may arrive again, with the same `id`, before the next one of its link and minute.
+/// An increment of a link's count for one minute. It may be retried with the same `id`, but only
+/// before the next increment for that link and minute.
 pub(crate) struct Increment<'a> {
     pub(crate) id: u64,
     pub(crate) link: &'a LinkId,
@@ -37,7 +40,7 @@ pub(crate) struct Increment<'a> {
     pub(crate) clicks: i64,
 }
 
-/// Applies the increments of a process that it has not applied before.
+/// Applies the increments of the process `writer`, and skips any that were already applied.
 pub(crate) async fn add_once(tx: &mut Tx, writer: i64, increments: &[Increment<'_>]) -> Result<()> {
     let rows = increments.iter().map(|it| (it.link, it.minute, it.id.cast_signed(), it.clicks));
     tx.execute(sql!(
@@ -55,7 +58,8 @@ pub(crate) async fn add_once(tx: &mut Tx, writer: i64, increments: &[Increment<'
     Ok(())
 }
 
-/// Adds clicks to links in a transaction that is never repeated.
+/// Adds clicks to the counts. Unlike [`add_once`], this is not idempotent, so the transaction must
+/// never be retried.
 pub(crate) async fn add(tx: &mut Tx, counts: &[(LinkId, Minute, i64)]) -> Result<()> {
     let rows = counts.iter().map(|(link, minute, clicks)| (link, minute, clicks));
     tx.execute(sql!(
@@ -72,7 +76,7 @@ pub(crate) async fn add(tx: &mut Tx, counts: &[(LinkId, Minute, i64)]) -> Result
     Ok(())
 }
 
-/// Returns a subquery for the clicks of the current row of `urls`.
+/// Returns a subquery for the total clicks of the outer query's `urls` row.
 pub(super) fn of_urls_row() -> Sql {
     sql!("(select cast(coalesce(sum(clicks), 0) as bigint) from click_counts where link = urls.id)")
 }
@@ -91,7 +95,8 @@ fn select_total(source: &Source) -> Sql {
     query
 }
 
-/// Returns the clicks of a link by their age in hours. Those from a node whose clock is ahead have the age 0.
+/// Returns a link's click counts, grouped by their age in hours. Clicks from the future, recorded
+/// by a node whose clock is ahead, get the age 0.
 pub(crate) async fn by_hours_ago(
     db: &Db,
     link: &LinkId,
@@ -107,10 +112,12 @@ pub(crate) async fn by_hours_ago(
     Ok(rows.into_iter().collect())
 }
 
-/// Moves up to `limit` rows before a minute into one row for each link. Returns the number of these rows.
+/// Merges up to `limit` rows that are older than `before` into one row per link. Returns how many
+/// rows were merged.
 pub(crate) async fn roll_up(db: &Db, before: Minute, limit: u64) -> Result<u64> {
     let mut tx = db.begin().await?;
-    // Two nodes would lock the same rows in different orders.
+    // Let only one node roll up at a time. Two nodes could lock the same rows in different orders,
+    // and deadlock.
     tx.lock("roll-up").await?;
 
     let delete = sql!(
@@ -147,7 +154,8 @@ mod tests {
         let db = Db::open(&data.store("shortener"), &[crate::db::SCHEMA]).await.unwrap();
         let link = &Orphan::Home.id();
 
-        // A write and its retry, the next write and its retry, and another process with the same id.
+        // Apply one increment twice, then a second one twice, and then one from another process
+        // that happens to use the same id. Only three of the five should count.
         for (writer, id) in [(1, 7), (1, 7), (1, 8), (1, 8), (2, 8)] {
             let increment = Increment { id, link, minute: Minute(1), clicks: 10 };
             let mut tx = db.begin().await.unwrap();

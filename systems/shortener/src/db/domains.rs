@@ -1,4 +1,4 @@
-//! The table `domains`.
+//! The queries for the `domains` table.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +14,7 @@ pub(crate) async fn all(db: &Db) -> Result<BTreeMap<Domain, Redirects>> {
     Ok(rows.into_iter().map(|(domain, Json(redirects))| (domain, redirects)).collect())
 }
 
-/// Adds a domain if it is new, and changes these of its redirects.
+/// Adds a domain if it is new, and updates the redirects that appear in `changes`.
 pub(crate) async fn save(db: &Db, domain: &Domain, changes: Redirects) -> Result<()> {
     let mut tx = db.begin().await?;
     tx.lock("domains").await?;

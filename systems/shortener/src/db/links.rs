@@ -1,11 +1,12 @@
-//! Single links, which are rows of `urls` with their rows of `tags`.
+//! The queries for single links. A link is a row in `urls`, plus its rows in `tags`.
 
 use common::db::{self, Db, FromRow, Json, Row, Sql, Tx, sql};
 
 use super::Result;
 use crate::link::{Domain, Link, LinkId, LinkName};
 
-/// Returns the start of a query, up to the last column of a [`Link`].
+/// Returns the `select` clause with all columns of a [`Link`], to which the caller appends the rest
+/// of the query.
 pub(super) fn select() -> Sql {
     sql!(
         "select urls.*,
@@ -43,9 +44,10 @@ pub(crate) async fn find(db: &Db, name: &LinkName) -> Result<Option<Link>> {
     db.optional(select_by_name(name)).await
 }
 
-/// Like [`find`], but other changes of the name wait until the transaction ends.
+/// Like [`find`], but also locks the name, so that other changes to it wait until the transaction
+/// ends.
 pub(crate) async fn lock(tx: &mut Tx, name: &LinkName) -> Result<Option<Link>> {
-    // `for update` would not lock a name that has no row yet.
+    // Use a named lock, because `for update` would not lock a name that has no row yet.
     tx.lock(&format!("link:{}", name.code())).await?;
     tx.optional(select_by_name(name)).await
 }
@@ -105,7 +107,7 @@ pub(crate) async fn delete(tx: &mut Tx, id: &LinkId) -> Result<()> {
     Ok(())
 }
 
-/// Returns the names of the links that search engines may follow on a domain.
+/// Returns the names of up to 10,000 links that search engines are allowed to follow on a domain.
 pub(crate) async fn crawlable(db: &Db, domain: &Domain) -> Result<Vec<LinkName>> {
     db.all(sql!(
         "select name from urls where crawlable = 1 and domain in (:domain, '') limit 10000",
@@ -123,7 +125,8 @@ pub(crate) async fn count_public(db: &Db, most: u32) -> Result<u64> {
     .await
 }
 
-/// Returns the names of the anonymous links that have expired first.
+/// Returns the names of up to `most` expired anonymous links, starting with those that expired
+/// first.
 pub(crate) async fn expired_public(db: &Db, now: i64, most: u64) -> Result<Vec<LinkName>> {
     db.all(sql!(
         "select name from urls where by_team = 0 and expires_at <= :now order by expires_at limit :most",

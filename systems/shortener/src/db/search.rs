@@ -18,12 +18,12 @@ impl FromRow for CountedLink {
     }
 }
 
-/// The conditions that a link must meet. The default is none.
+/// The conditions that a link must meet. The default filter matches all links.
 #[derive(Default)]
 pub(crate) struct Filter {
     pub(crate) scope: Scope,
     pub(crate) url: Option<String>,
-    /// A part of the name, the URL, the title, or a tag.
+    /// A search term that must occur in the name, the URL, the title, or a tag.
     pub(crate) term: Option<String>,
     pub(crate) with_tags: Option<Tags>,
     pub(crate) without_tags: Option<Tags>,

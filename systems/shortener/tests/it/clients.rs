@@ -4,13 +4,13 @@ use testing::{Data, Program, client, installed, program};
 use crate::{PROGRAM, start};
 
 #[tokio::test]
-async fn every_call_of_the_sdk_of_shlink_works() {
+async fn every_call_of_shlinks_sdk_works() {
     let node = start(&Data::new(), &["--api-key", "secret"]);
     client("shlink.mjs", &[&node.url(""), "secret"]);
 }
 
 #[test]
-fn the_web_interface_of_shlink_creates_edits_and_deletes_a_link() {
+fn shlinks_web_interface_creates_edits_and_deletes_a_link() {
     let node = start(&Data::new(), &["--api-key", "secret"]);
     client("shlink-web.mjs", &[&node.url(""), "secret"]);
 }
@@ -44,7 +44,7 @@ async fn the_clients_also_work_through_the_gateway() {
 }
 
 #[tokio::test]
-async fn the_command_of_the_readme_shortens_a_link() {
+async fn the_readmes_curl_command_shortens_a_link() {
     let readme = include_str!("../../README.md");
     let command = readme.lines().find(|line| line.starts_with("curl -d")).unwrap();
     let node = start(&Data::new(), &[]);

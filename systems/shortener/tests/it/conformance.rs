@@ -29,7 +29,9 @@ impl System for Shortener {
     fn describe(&self) -> Description {
         let mut description = Description::new(PROGRAM, env!("CARGO_MANIFEST_DIR"), 7100)
             .options(&["--api-key", KEY])
-            // The database gives up after 15 s. The server's own 30 s would hide a statement without a deadline.
+            // Expect a response within 20 s, since database calls time out after 15 s. With the
+            // server's own timeout of 30 s, the suite would not notice a statement that has no
+            // deadline.
             .deadline(Duration::from_secs(20))
             .routes(conformance::monitoring_routes())
             .routes(public_routes())
@@ -67,7 +69,7 @@ impl System for Shortener {
     /// Creates a link, follows it on another node, and reads its statistics.
     async fn probe(&self, client: &Client) -> Result {
         let target = "https://example.com/probe";
-        // With this header, the request also needs Redis.
+        // Send an idempotency key, so that the probe also depends on Redis.
         let shorten = Request::new("POST /shorten").header("idempotency-key", "{unique}");
         let created = client.ok(shorten.json(&json!({ "url": target }))).await?;
 
@@ -80,7 +82,8 @@ impl System for Shortener {
         Ok(())
     }
 
-    /// The key is an option, so a revoked key is one that the nodes no longer have.
+    /// Simulates a revoked key with one that the nodes do not have, because the API key is a
+    /// command-line option and cannot be revoked at run time.
     async fn revoke(&self, mut client: Client) -> Result<Vec<Client>> {
         client.authenticate("x-api-key", "the-former-key");
         Ok(vec![client])
@@ -144,7 +147,8 @@ fn team_routes() -> Vec<Route> {
 
     let mut routes = Vec::from(requests.map(Route::operator));
     routes.push(Route::operator("GET /rest/v3/mercure-info").status(501));
-    // The team has no quota. Its rate limit lets it store this much during an attack.
+    // The team has no storage quota, so allow for what its rate limit lets it store during an
+    // attack.
     let create = Request::new("POST /rest/v3/short-urls").json(&link);
     routes.push(Route::operator(create).quota(50_000_000));
     routes

@@ -74,12 +74,12 @@ async fn a_restored_backup_does_not_reuse_the_codes_of_lost_links() {
 }
 
 #[tokio::test]
-async fn data_of_an_older_version_keeps_its_links_and_its_backup_reuses_no_code() {
+async fn upgrading_a_database_or_its_backup_keeps_links_and_reuses_no_code() {
     let data = Data::new();
     let kept = create_links(&start(&data, &[]), "bob").await;
 
-    // Older versions had one secret for all epochs. This node has already read the secret, so it
-    // goes on as an older version would.
+    // Imitate an older version, which had one secret for all epochs, by renaming the secret to its
+    // old name. The running node has already read the secret, so it keeps using it.
     let old_node = start(&data, &[]);
     database(&data).await.execute(sql!("update secrets set name = 'codes'")).await.unwrap();
     let restored = restored_backup(&data);
@@ -93,8 +93,8 @@ async fn data_of_an_older_version_keeps_its_links_and_its_backup_reuses_no_code(
     }
 }
 
-/// Makes the next node generate all earlier codes again. With a new secret, collisions would be too
-/// rare for a test.
+/// Resets the counter, so that the next node generates the earlier codes again. Real collisions,
+/// between codes of different secrets, are too rare to test.
 async fn force_collisions(data: &Data) {
     database(data).await.execute(sql!("delete from ranges")).await.unwrap();
 }
@@ -162,7 +162,8 @@ async fn lose_links(server: &Postgres, repair: impl AsyncFnOnce(&Data)) -> Outco
     let kept = create_links(&start(&data, &[]), "bob").await;
     server.cut_off_standby();
 
-    // Redis does not fail over, so it still has the response for a link that is lost.
+    // Redis is not part of the failover, so it keeps the idempotent response for a link that the
+    // database loses.
     let redis = env::var("TEST_REDIS").expect(".ci/with-servers starts Redis");
     let mut node = start(&data, &["--redis", &redis]);
     let lost = create_links(&node, "ada").await;

@@ -28,7 +28,8 @@ async fn kill_9_loses_no_acknowledged_link_and_repeats_no_code() {
             let request = client.post(&addresses[number % 2]).json(&json!({ "url": target }));
             match request.send().await {
                 Ok(response) if response.status() == 201 => {
-                    // A client that has read the status, but not the code, knows nothing.
+                    // Record the link only if the whole body arrives. If the node is killed after
+                    // sending the status, the client never learns the code.
                     if let Ok(answer) = response.json::<Value>().await {
                         created.push((answer["code"].as_str().unwrap().to_owned(), target));
                     }
@@ -60,7 +61,8 @@ async fn kill_9_loses_no_acknowledged_link_and_repeats_no_code() {
     }
 }
 
-/// Without Redis, a node notices after a minute.
+/// This test needs Redis. Without it, other nodes only notice a change when the TTL of a minute
+/// expires.
 #[tokio::test]
 async fn all_nodes_notice_a_change_before_the_ttl_ends() {
     let data = Data::new();
@@ -82,8 +84,9 @@ async fn all_nodes_notice_a_change_before_the_ttl_ends() {
 }
 
 #[tokio::test]
-async fn an_alias_may_look_like_a_later_code() {
-    // The codes of a database depend on its secret, so learn the next ones from a copy of the file.
+async fn a_generated_code_that_an_alias_has_taken_is_skipped() {
+    // Codes depend on the database's secret, so find out the next code by starting a node on a copy
+    // of the database.
     let data = Data::new();
     if data.postgres().is_some() {
         return testing::skip("only with SQLite");
@@ -110,7 +113,7 @@ async fn an_alias_may_look_like_a_later_code() {
 }
 
 #[tokio::test]
-async fn a_popular_link_works_without_the_database() {
+async fn a_cached_link_keeps_redirecting_while_the_database_is_down() {
     let data = Data::new();
     if data.postgres().is_some() || !is_long() {
         return testing::skip(
@@ -122,16 +125,17 @@ async fn a_popular_link_works_without_the_database() {
     let code = code(&node, example("")).await;
     assert_eq!(open(&node, &code).await.0, 302);
 
-    lose_links(&data).await;
+    break_links_table(&data).await;
     for _ in 0..140 {
         assert_eq!(open(&node, &code).await.0, 302);
         tokio::time::sleep(Duration::from_millis(500)).await;
     }
 }
 
-/// Another node may have created the link since this one looked for it.
+/// While the database is down, an expired "not found" entry must give 503 instead of 404, because
+/// another node may have created the link since it was cached.
 #[tokio::test]
-async fn no_link_is_called_unknown_without_the_database() {
+async fn an_unknown_code_gets_503_instead_of_404_while_the_database_is_down() {
     let data = Data::new();
     if data.postgres().is_some() {
         return testing::skip("only with SQLite");
@@ -140,12 +144,12 @@ async fn no_link_is_called_unknown_without_the_database() {
     let node = start(&data, &[]);
     assert_eq!(open(&node, "launch").await.0, 404);
 
-    lose_links(&data).await;
+    break_links_table(&data).await;
     tokio::time::sleep(Duration::from_millis(1100)).await;
     assert_eq!(open(&node, "launch").await.0, 503);
 }
 
-async fn lose_links(data: &Data) {
+async fn break_links_table(data: &Data) {
     database(data).await.execute(sql!("alter table urls rename to lost")).await.unwrap();
 }
 
@@ -156,7 +160,8 @@ async fn clicks_survive_an_outage_of_the_database() {
     let code = code(&node, example("")).await;
     let db = database(&data).await;
 
-    // The counts of a batch are written before its details fail, so each attempt must be rolled back.
+    // Break only the `clicks` table. Each batch then fails after it has updated the counts, so it
+    // has to be rolled back, or the retries would count clicks twice.
     db.execute(sql!("alter table clicks rename to lost")).await.unwrap();
     for _ in 0..30 {
         assert_eq!(open(&node, &code).await.0, 302);

@@ -7,14 +7,15 @@ use testing::{Data, program, until};
 use crate::{PROGRAM, api, clicks, client, code, database, example, open, shorten, start};
 
 #[tokio::test]
-async fn after_a_stop_one_file_contains_all_links() {
+async fn after_a_clean_shutdown_the_sqlite_file_alone_contains_all_data() {
     let data = Data::local();
     let copy = Data::local();
     let node = start(&data, &[]);
     let code = code(&node, example("")).await;
     open(&node, &code).await;
 
-    // With another connection, SQLite does not complete the file on its own.
+    // Keep another connection open. SQLite then does not checkpoint its log into the main file on
+    // close, so the node has to do that itself.
     let _reader = database(&data).await;
     node.stop();
 
@@ -45,7 +46,7 @@ async fn a_backup_of_a_running_node_can_be_restored() {
 }
 
 #[tokio::test]
-async fn a_popular_link_is_deleted_in_batches() {
+async fn deleting_a_popular_link_deletes_its_clicks_in_batches() {
     let data = Data::new();
     let node = start(&data, &["--api-key", "secret"]);
     shorten(&node, json!({ "url": "https://example.com/", "alias": "old" })).await;

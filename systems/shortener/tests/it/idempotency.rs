@@ -17,7 +17,8 @@ async fn a_retried_request_gets_the_same_link() {
     let send = async |node: &Program, address, api_key, target| {
         let request = client()
             .post(node.url("/shorten"))
-            // Redis can outlive this test, and the name of the directory is unique.
+            // Use the temporary directory's name as a unique key, because Redis can still have keys
+            // from earlier test runs.
             .header("idempotency-key", data.directory().file_name().unwrap().as_encoded_bytes())
             .header("x-forwarded-for", address)
             .header("x-api-key", api_key);
@@ -38,7 +39,8 @@ async fn a_retried_request_gets_the_same_link() {
     assert_eq!(send(&nodes[0], "10.0.0.3", "secret", "a").await, of_team);
 }
 
-/// Asks for a link with a code and for one with an alias, always with the same two keys. Returns the statuses.
+/// Requests one link with a generated code and one with an alias, using the same two idempotency
+/// keys on each call. Returns the two statuses.
 async fn shorten_both(node: &Program) -> [u16; 2] {
     let send = async |key: &str, link: Value| {
         let request = client().post(node.url("/shorten")).header("idempotency-key", key);
@@ -66,12 +68,13 @@ async fn a_failure_before_the_commit_frees_the_key() {
 }
 
 #[tokio::test]
-async fn a_failed_commit_keeps_the_key() {
+async fn after_a_failed_commit_retries_with_the_same_key_get_409() {
     let data = Data::local();
     let node = start(&data, &[]);
     let db = database(&data).await;
 
-    // SQLite checks a deferred constraint at the commit.
+    // Make every commit fail, with a trigger that violates a deferred foreign key. SQLite only
+    // checks such a constraint at the commit.
     for statement in [
         sql!(
             "create table trap(id integer primary key, parent references trap deferrable initially deferred)"

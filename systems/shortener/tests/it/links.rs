@@ -22,7 +22,7 @@ async fn a_code_has_seven_characters_and_redirects() {
 }
 
 #[tokio::test]
-async fn a_new_alias_works_immediately_and_only_once() {
+async fn a_new_alias_works_immediately_and_cannot_be_taken_again() {
     let node = start(&Data::new(), &[]);
     assert_eq!(open(&node, "sale").await.0, 404);
 
@@ -62,11 +62,12 @@ async fn an_expired_link_is_gone_and_only_the_team_can_use_its_code_again() {
 }
 
 #[tokio::test]
-async fn parameters_are_passed_on_but_replace_none_of_the_target() {
+async fn query_parameters_are_forwarded_but_never_override_the_targets_own() {
     let node = start(&Data::new(), &[]);
     let pay = code(&node, example("?sign=a%20b&pay_to=alice#top")).await;
 
-    // Each kind of spelling leaves the name the same for PHP, Express, or ASP.NET.
+    // PHP, Express, or ASP.NET would read each of these spellings as `pay_to`. In the patterns, `@`
+    // stands for the name.
     let names = ["pay_to", "PAY_TO", "pay_t%6F", "pay.to", "pay+to"];
     let patterns = ["@", "@[]", "@%5Bx%5D", "+@", "y=1;@", "@%00x", "[@]", "[@][x]"];
     let spellings = names.iter().flat_map(|name| patterns.map(|it| it.replace('@', name)));
@@ -155,7 +156,7 @@ async fn bots_and_prefetches_do_not_count_as_clicks() {
 }
 
 #[tokio::test]
-async fn a_stop_stores_the_last_clicks() {
+async fn a_graceful_shutdown_stores_the_queued_clicks() {
     let data = Data::new();
     let node = start(&data, &[]);
     let code = code(&node, example("")).await;
@@ -188,7 +189,7 @@ async fn a_new_link_does_not_inherit_clicks() {
     let link = json!({ "url": "https://example.com/", "alias": "sale" });
     code(&node, link.clone()).await;
 
-    // These clicks are not stored yet when the link is deleted.
+    // These clicks will probably still be in the write-behind queue when the link is deleted.
     for _ in 0..5 {
         open(&node, "sale").await;
     }

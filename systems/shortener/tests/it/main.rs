@@ -1,4 +1,4 @@
-//! Tests of the program `shortener`, as clients see it.
+//! Tests of the `shortener` program, as clients see it.
 
 mod clients;
 mod conformance;
@@ -41,7 +41,7 @@ async fn code(node: &Program, link: Value) -> String {
     response.json::<Value>().await.unwrap()["code"].as_str().unwrap().to_owned()
 }
 
-/// Returns the status and the target of a code.
+/// Visits a short link, and returns the response's status and `Location`.
 async fn open(node: &Program, code: &str) -> (u16, String) {
     let response = client().get(node.url(&format!("/{code}"))).send().await.unwrap();
     let target =
@@ -55,7 +55,7 @@ async fn clicks(node: &Program, code: &str) -> i64 {
     response.json::<Value>().await.unwrap()["clicks"]["total"].as_i64().unwrap()
 }
 
-/// Calls the API of Shlink with the key `secret`, and returns the status and the JSON.
+/// Calls the Shlink API with the key `secret`, and returns the status and the JSON body.
 async fn api(node: &Program, method: &str, path: &str, body: Value) -> (u16, Value) {
     let request = client().request(method.parse().unwrap(), node.url(&format!("/rest/v3/{path}")));
     answer(request.header("x-api-key", "secret").json(&body)).await

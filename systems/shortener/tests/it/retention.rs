@@ -10,7 +10,7 @@ async fn count(db: &Db, query: &'static str) -> i64 {
 }
 
 #[tokio::test]
-async fn a_flood_is_counted_but_stores_few_details_and_displaces_none() {
+async fn a_flood_is_fully_counted_but_its_details_are_limited_per_client() {
     let data = Data::new();
     let options = ["--api-key", "secret", "--trust", "127.0.0.1"];
     let node = start(&data, &options);
@@ -33,6 +33,7 @@ async fn a_flood_is_counted_but_stores_few_details_and_displaces_none() {
 
     let db = database(&data).await;
     let bytes = count(&db, "select sum(length(url || agent || referrer)) from clicks").await;
+    // The flooding client's details are limited to about 256 KiB.
     assert!((200_000..300_000).contains(&bytes), "{bytes}");
     assert_eq!(count(&db, "select count(*) from clicks where agent = 'neighbor'").await, 1);
 
@@ -43,13 +44,14 @@ async fn a_flood_is_counted_but_stores_few_details_and_displaces_none() {
 }
 
 #[tokio::test]
-async fn only_the_newest_details_stay_and_old_counts_become_one_row() {
+async fn old_click_details_are_deleted_and_old_counts_are_rolled_up() {
     let data = Data::new();
     let node = start(&data, &[]);
     let code = code(&node, example("")).await;
     node.stop();
 
-    // Orphan visits at the times 1 to 7,500, and later 2,500 clicks in as many minutes.
+    // Insert 7,500 orphan visits at the times 1 to 7,500, followed by 2,500 clicks on the link.
+    // Also insert 2,500 old count rows with 2 clicks each, for a total of 5,000.
     let db = database(&data).await;
     for insert in [
         "insert into clicks(id, link, at, agent, network, referrer)
@@ -62,6 +64,8 @@ async fn only_the_newest_details_stay_and_old_counts_become_one_row() {
         db.execute(query).await.unwrap();
     }
 
+    // At first, only the limit of 5,000 orphan visits applies. Then `--keep-clicks 100` leaves the
+    // newest 100 of all 10,000 rows.
     for (keep, oldest) in [("1000000", 2_501), ("100", 9_901)] {
         let node = start(&data, &["--keep-clicks", keep]);
         until("the old rows are gone", async || {
@@ -75,7 +79,7 @@ async fn only_the_newest_details_stay_and_old_counts_become_one_row() {
 }
 
 #[tokio::test]
-async fn anonymous_links_have_a_bound_that_outlives_a_restart_and_spares_the_team() {
+async fn max_public_links_holds_after_a_restart_and_exempts_the_team() {
     let data = Data::new();
     let options = ["--api-key", "secret", "--max-public-links", "2"];
     let create = async |node: &Program| shorten(node, example("")).await.status().as_u16();

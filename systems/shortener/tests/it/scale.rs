@@ -4,7 +4,8 @@ use testing::{Data, Load, Program, is_long, load};
 
 use crate::{code, example, start};
 
-/// Ten redirects for each new link, as the requirements say. Prints the numbers of the README:
+/// Measures a load of ten redirects for each new link, as in the README's requirements. To see the
+/// numbers, run:
 ///
 /// ```sh
 /// VOUSSOIR_LONG=1 cargo test --release -p shortener --test shortener scale -- --nocapture --test-threads 1
@@ -54,7 +55,8 @@ async fn many_clients_create_links_in_one_file() {
     assert_eq!(links.failures, 0);
 }
 
-/// Measures a load, including the CPU time for clicks that the node stores later.
+/// Runs a load, and measures it. Afterward, waits until the node is idle, so that the CPU time
+/// includes storing the queued clicks.
 async fn measure(
     node: &Program,
     request: impl Fn(usize) -> (&'static str, String, String) + Sync,

@@ -7,8 +7,9 @@ use testing::{Data, Program, status, until};
 use crate::{PROGRAM, api, client, example, open, shorten, start};
 
 #[tokio::test]
-async fn a_private_node_only_redirects_strangers() {
-    // The stranger has the address of the team, which has no limit.
+async fn with_private_strangers_can_follow_links_but_not_create_them_or_see_clicks() {
+    // Allow only one link per hour. The team can still create two from the same address as the
+    // stranger, because the limit does not apply to it.
     let options = ["--private", "--api-key", "secret", "--limit", "1/h"];
     let node = Program::start(PROGRAM, &Data::new(), &options);
     assert_eq!(shorten(&node, example("")).await.status(), 401);
@@ -31,13 +32,13 @@ async fn a_wrong_key_creates_no_anonymous_link() {
         let create = |key| client().post(node.url("/shorten")).header("x-api-key", key).json(&link);
 
         assert_eq!(status(create("former")).await, 401);
-        // The home page sends an empty key.
+        // An empty key counts as no key, because that is what the home page sends.
         assert_eq!(status(create("")).await, 201);
     }
 }
 
 #[tokio::test]
-async fn a_client_that_guesses_learns_nothing_more_and_locks_out_no_other() {
+async fn guessing_the_api_key_locks_out_only_the_guessing_address() {
     let node = start(&Data::new(), &["--api-key", "secret", "--trust", "127.0.0.1"]);
     let ask = |address, key| {
         let request = client().get(node.url("/rest/v3/tags")).header("x-forwarded-for", address);
@@ -45,7 +46,8 @@ async fn a_client_that_guesses_learns_nothing_more_and_locks_out_no_other() {
     };
 
     assert_eq!(ask("10.0.0.1", "guess").await, 401);
-    // On a slow machine, the limit can refill between the two requests.
+    // Keep guessing until the right key is refused, too. We check both in a loop, because on a slow
+    // machine, the limit can refill between the two requests.
     until("the right key is refused", async || {
         ask("10.0.0.1", "guess").await == 429 && ask("10.0.0.1", "secret").await == 429
     })
@@ -115,7 +117,7 @@ async fn every_answer_under_rest_is_json() {
 }
 
 #[tokio::test]
-async fn a_stranger_cannot_plant_a_link_for_the_team_or_restore_one_that_it_has_ended() {
+async fn a_stranger_cannot_plant_a_link_for_the_team_or_revive_one_that_it_ended() {
     let node = start(&Data::new(), &["--api-key", "secret"]);
     let bait = json!({ "url": "https://example.com/", "alias": "bait", "expires_in": 3600 });
     assert_eq!(shorten(&node, bait.clone()).await.status(), 201);

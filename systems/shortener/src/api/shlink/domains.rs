@@ -1,4 +1,4 @@
-//! Lists the domains, and sets where they send visits without a link.
+//! Lists the domains, and configures where each one redirects visits that match no link.
 
 use axum::Json;
 use serde_json::{Value, json};

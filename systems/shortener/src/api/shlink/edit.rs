@@ -66,7 +66,7 @@ impl Changes {
         Ok(self)
     }
 
-    /// Returns the changed link, which then belongs to the team.
+    /// Applies the changes to a link, and marks the link as belonging to the team.
     fn apply(&self, link: Link) -> Link {
         let millis = |time: Option<Timestamp>| time.map(Timestamp::as_millisecond);
         Link {
@@ -102,7 +102,8 @@ pub(super) struct NewLink {
     long_url: String,
     custom_slug: Option<String>,
     domain: Option<String>,
-    /// A number, which the web interface sends as a string.
+    /// The length of the generated code. It is a `Value` because Shlink's web interface sends the
+    /// number as a string.
     short_code_length: Option<Value>,
     find_if_exists: Option<bool>,
     #[serde(flatten)]
@@ -146,7 +147,8 @@ fn parse_length(length: &Value) -> Result<u32> {
 
 /// Returns a link to the same target that already has all the requested options.
 ///
-/// That is never the link of an anonymous client, who could let it expire and then give its code another target.
+/// This never returns an anonymous client's link, because its creator may have set it to expire,
+/// and its code could later lead to another target.
 async fn find_equivalent(
     caller: &Caller,
     new: &Link,

@@ -24,8 +24,8 @@ pub(super) fn not_found(kind: &str) -> Problem {
     problem(StatusCode::NOT_FOUND, &format!("{kind}-not-found"), &format!("Unknown {kind}."))
 }
 
-/// Gives each error this format, including those of axum. Shlink's SDK ends its process if an error is not
-/// JSON.
+/// Converts every error response, including axum's own, to Shlink's JSON format. Shlink's SDK
+/// crashes its process if an error is not JSON.
 pub(super) async fn as_json(response: Response) -> Response {
     if response.status().as_u16() < 400 {
         return response;
@@ -39,7 +39,8 @@ pub(super) async fn as_json(response: Response) -> Response {
     let title = status.canonical_reason().unwrap_or_default();
     let name = if is_invalid { "invalid data" } else { title }.to_lowercase().replace(' ', "-");
 
-    // The body is a problem, plain text, or empty.
+    // The original body is either problem details in JSON, plain text, or empty. Take the type and
+    // the detail from it where possible.
     let text = if body.is_empty() { title.into() } else { String::from_utf8_lossy(&body) };
     let original: Value = serde_json::from_str(&text).unwrap_or_default();
     let kind = original["type"].as_str().and_then(|kind| kind.strip_prefix(TYPES));
@@ -48,11 +49,12 @@ pub(super) async fn as_json(response: Response) -> Response {
         "title": title,
         "status": status.as_u16(),
         "detail": original["detail"].as_str().unwrap_or(&text),
-        // The web interface reads this list without a check.
+        // Always include this list, because Shlink's web interface reads it without checking that
+        // it exists.
         "invalidElements": [],
     });
 
-    // The other headers stay, such as `Retry-After`.
+    // Remove the old body's length, but keep the other headers, such as `Retry-After`.
     head.headers.remove(CONTENT_LENGTH);
     let content_type = [(CONTENT_TYPE, "application/problem+json")];
     (status, head.headers, content_type, problem.to_string()).into_response()

@@ -1,4 +1,4 @@
-//! One link: its JSON, its rules, and its deletion.
+//! The routes that show or delete a single link, and that read or set its redirect rules.
 
 use std::sync::Arc;
 
@@ -22,10 +22,11 @@ use crate::error::{Result, invalid};
 use crate::link::{Link, LinkName};
 use crate::rules::Rule;
 
-/// The maximum number of conditions in all rules of a link. Each visit may check all of them.
+/// The maximum total number of conditions in a link's rules. It is limited because each visit may
+/// have to check all of them.
 const MAX_CONDITIONS: usize = 100;
 
-/// Extracts the link that the path and the parameter `domain` name.
+/// Extracts the link identified by the code in the path and the `domain` query parameter.
 impl FromRequestParts<Arc<App>> for CountedLink {
     type Rejection = Problem;
 
@@ -40,7 +41,8 @@ impl FromRequestParts<Arc<App>> for CountedLink {
     }
 }
 
-/// Reads the database instead of the cache, so that the team sees its own changes on every node.
+/// Looks up a link in the database. This bypasses the cache, so that the team immediately sees its
+/// own changes on every node.
 pub(super) async fn find(app: &App, name: &LinkName) -> Result<CountedLink> {
     db::search::find(&app.db, name).await?.ok_or_else(|| not_found("short-url"))
 }
@@ -112,12 +114,14 @@ pub(super) fn describe(caller: &Caller, CountedLink { link, clicks }: &CountedLi
     })
 }
 
-/// Describes a number of clicks. The visits of bots are not stored.
+/// Returns Shlink's summary of a number of visits. `bots` is always 0, because we keep no separate
+/// count of bots.
 pub(super) fn summary(clicks: i64) -> Value {
     json!({ "total": clicks, "nonBots": clicks, "bots": 0 })
 }
 
-/// Returns a time in the only form that all clients can read.
+/// Formats a time in the only format that all Shlink clients can parse, such as
+/// `2001-01-01T00:00:00+00:00`.
 pub(super) fn date(milliseconds: i64) -> Option<String> {
     Some(Timestamp::from_millisecond(milliseconds).ok()?.strftime("%FT%T+00:00").to_string())
 }

@@ -1,5 +1,5 @@
-//! The query parameters of lists. A list takes those that it knows and rejects the rest, so no filter is
-//! ignored.
+//! The query parameters of list endpoints. Each handler takes the parameters that it knows, and any
+//! that are left cause an error, so an unsupported filter is never silently ignored.
 
 use std::fmt::Display;
 use std::str::FromStr;
@@ -25,7 +25,7 @@ impl<S: Sync> FromRequestParts<S> for Parameters {
     type Rejection = Problem;
 
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self> {
-        // PostgreSQL rejects this character.
+        // Replace NUL characters with spaces, because PostgreSQL rejects text that contains NUL.
         let query = parts.uri.query().unwrap_or_default().replace("%00", "+");
         let pairs = url::form_urlencoded::parse(query.as_bytes()).into_owned();
         let pairs: Vec<_> = pairs.filter(|(_, value)| !value.is_empty()).collect();
@@ -51,13 +51,15 @@ impl Parameters {
         let domain = self.take::<String>("domain")?;
         Ok(Scope {
             since: self.take("startDate")?.map(Timestamp::as_millisecond),
-            // Clients send whole seconds, so the end includes its last second.
+            // Add 999 ms, because clients send whole seconds, and expect `endDate` to include all
+            // of its second.
             until: self.take("endDate")?.map(|end: Timestamp| end.as_millisecond() + 999),
             domain: domain.map(|name| caller.domain(&name)).transpose()?,
         })
     }
 
-    /// Takes the last parameters. A negative size asks for as many rows as possible.
+    /// Takes the paging parameters, and fails if any other parameter is left. A page size below 1
+    /// asks for as many rows as possible.
     pub(super) fn into_page(mut self, default_size: i64) -> Result<Page> {
         let number = self.take::<u32>("page")?.unwrap_or(1).max(1).into();
         let size = self.take("itemsPerPage")?.unwrap_or(default_size);

@@ -43,7 +43,7 @@ pub(super) struct Renaming {
     new_name: String,
 }
 
-/// Needs no invalidation, because redirects do not use the tags of a cached link.
+/// Renames a tag. No cached links have to be invalidated, because redirects do not use tags.
 pub(super) async fn rename(caller: Caller, Json(names): Json<Renaming>) -> Result<StatusCode> {
     let old = validate::tag(&names.old_name)?;
     let new = validate::tag(&names.new_name)?;

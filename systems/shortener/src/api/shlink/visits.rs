@@ -91,12 +91,13 @@ async fn list_in(
     scope: Scope,
     mut parameters: Parameters,
 ) -> Answer {
-    // No stored visit is marked as the visit of a bot.
+    // Accept `excludeBots`, but ignore it, because no stored visit is marked as a bot's.
     parameters.take::<bool>("excludeBots")?;
     let page = parameters.into_page(MAX_PAGE)?;
 
     let clicks = db::clicks::list(&caller.app.db, &source, &scope, page).await?;
-    // Read last, so that it includes these clicks.
+    // Count after listing, so that the total includes every click in the list, even if new clicks
+    // arrive in between.
     let total = db::clicks::count(&caller.app.db, &source, &scope).await?;
     Ok(paginated("visits", clicks.iter().map(describe), page, total))
 }
