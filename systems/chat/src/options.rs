@@ -33,7 +33,12 @@ pub struct Options {
     #[arg(long, value_name = "TOKEN", env = "NOTIFY_TOKEN", hide_env_values = true)]
     pub notify_token: Option<String>,
     /// How long a message can stay undelivered before a push message is sent, such as 500ms or 10s
-    #[arg(long, value_name = "DURATION", default_value = "2s", value_parser = voussoir::duration::parse)]
+    #[arg(
+        long,
+        value_name = "DURATION",
+        default_value = "2s",
+        value_parser = voussoir::duration::parse
+    )]
     pub notify_after: Duration,
     /// Make apps reload their history. Use this once after restoring a copy of the database that
     /// was not made with --backup

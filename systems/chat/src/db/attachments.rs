@@ -81,7 +81,8 @@ pub(crate) async fn mark_sent(
     id: &AttachmentId,
 ) -> Result<Option<String>> {
     tx.optional(sql!(
-        "update attachments set is_sent = 1 where id = :id and conversation = :conversation returning type",
+        "update attachments set is_sent = 1 where id = :id and conversation = :conversation
+         returning type",
         id,
         conversation
     ))

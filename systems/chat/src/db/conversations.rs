@@ -80,7 +80,8 @@ pub(crate) async fn changes(db: &Db, known: &[(ConversationId, Head)]) -> Result
     let known = db::rows(known.iter().map(|(id, head)| (id, head.last_seq, head.members_version)));
     db.all(sql!(
         "with known(id, seq, version) as (values :known)
-         select known.id, coalesce(last_seq, -1) as last_seq, coalesce(members_version, -1) as members_version
+         select known.id, coalesce(last_seq, -1) as last_seq,
+             coalesce(members_version, -1) as members_version
          from known left join conversations on conversations.id = known.id
          where last_seq is null or last_seq <> seq or members_version <> version",
         known
@@ -96,7 +97,8 @@ pub(crate) async fn insert(
     owner: Option<&UserName>,
 ) -> Result<bool> {
     let insert = sql!(
-        "insert into conversations(id, title, owner) values (:id, :title, :owner) on conflict do nothing",
+        "insert into conversations(id, title, owner) values (:id, :title, :owner)
+         on conflict do nothing",
         id,
         title,
         owner

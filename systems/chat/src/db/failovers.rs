@@ -49,7 +49,8 @@ pub(crate) async fn count_missing(db: &Db, witnesses: &BTreeSet<Witness>) -> Res
     db.one(sql!(
         "with seen(conversation, seq, at) as (values :rows)
          select count(*) from seen
-         where at <> coalesce((select at from messages where conversation = seen.conversation and seq = seen.seq), -1)",
+         where at <> coalesce((select at from messages
+                              where conversation = seen.conversation and seq = seen.seq), -1)",
         rows = db::rows(rows)
     ))
     .await

@@ -92,7 +92,8 @@ pub(crate) async fn of_each(
     let select = sql!(
         "select conversation, member, delivered, read, blocked from members
          left join blocks on blocker = member and exists (
-             select 1 from members other where other.conversation = members.conversation and other.member = blocked
+             select 1 from members other
+             where other.conversation = members.conversation and other.member = blocked
          )
          where conversation in :ids",
         ids = db::list(ids)
@@ -121,7 +122,8 @@ pub(crate) async fn visible_to(
     db.all(sql!(
         "select member from members
          where conversation = :id
-           and (member = :user or 1 = (select 1 from messages where conversation = :id and sender = member
+           and (member = :user or 1 = (select 1 from messages
+                                       where conversation = :id and sender = member
                                        order by client_id limit 1))
            and not exists (select 1 from blocks where blocker = member and blocked = :user)",
         id,
@@ -142,7 +144,8 @@ pub(crate) async fn insert(
     receipt: Receipt,
 ) -> Result<()> {
     let insert = sql!(
-        "insert into members(conversation, member, delivered, read) values :rows on conflict do nothing",
+        "insert into members(conversation, member, delivered, read) values :rows
+         on conflict do nothing",
         rows = db::rows(users.iter().map(|user| (id, user, receipt.delivered, receipt.read)))
     );
     tx.execute(insert).await.map(drop)

@@ -43,7 +43,8 @@ pub(crate) async fn record_round(
     pause: Duration,
 ) -> Result<()> {
     let update = sql!(
-        "update conversations set pushed_seq = :last, push_paused_until = now_ms() + :pause where id = :id",
+        "update conversations set pushed_seq = :last, push_paused_until = now_ms() + :pause
+         where id = :id",
         id,
         last,
         pause
@@ -78,7 +79,8 @@ pub(crate) async fn first_after(
     pushed: Seq,
 ) -> Result<Option<Unpushed>> {
     tx.optional(sql!(
-        "select seq, sender, now_ms() - at as age from messages where conversation = :id and seq = :seq",
+        "select seq, sender, now_ms() - at as age from messages
+         where conversation = :id and seq = :seq",
         id,
         seq = pushed.plus(1)
     ))
@@ -97,7 +99,8 @@ pub(crate) async fn recipients(
         "select member from members
          where conversation = :id and exists (
              select 1 from messages
-             where messages.conversation = :id and seq > greatest(delivered, :pushed) and seq <= :last
+             where messages.conversation = :id
+               and seq > greatest(delivered, :pushed) and seq <= :last
                and sender <> member
                and not exists (select 1 from blocks where blocker = member and blocked = sender)
          )",

@@ -117,7 +117,12 @@ async fn after_lost_commits_clients_are_told_to_reload() {
         // Reconnect another device before the node is likely to have noticed the loss. Its outdated
         // position must not be stored as a receipt.
         if let Ok(mut early) = Socket::connect(&written.url(""), &members[1]).await {
-            let position = json!({ "channel": format!("chat:{id}"), "recover": true, "epoch": epoch, "offset": kept + lost });
+            let position = json!({
+                "channel": format!("chat:{id}"),
+                "recover": true,
+                "epoch": epoch,
+                "offset": kept + lost,
+            });
             let _ = early.try_call("subscribe", position).await;
         }
         for socket in idle.iter_mut().chain(&mut reader) {

@@ -52,7 +52,12 @@ impl Writer {
     /// closes.
     async fn session(&mut self, url: &str, draft: &mut Option<String>) -> Result<(), Closed> {
         let mut socket = Socket::connect(url, &self.user).await?;
-        let position = json!({ "channel": format!("chat:{}", self.id), "recover": true, "epoch": self.epoch, "offset": self.received.len() });
+        let position = json!({
+            "channel": format!("chat:{}", self.id),
+            "recover": true,
+            "epoch": self.epoch,
+            "offset": self.received.len(),
+        });
         assert_eq!(socket.try_call("subscribe", position).await?["recovered"], true);
 
         while draft.is_some()

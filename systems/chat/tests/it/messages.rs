@@ -119,7 +119,14 @@ async fn an_app_that_opens_gets_everything_undelivered() {
     assert_eq!([&preview["user"], &preview["text"]], ["p0", "99"]);
     assert_eq!(
         list,
-        json!([{ "id": id, "title": "Group", "owner": "p0", "last": 101, "delivered": 1, "read": 0 }])
+        json!([{
+            "id": id,
+            "title": "Group",
+            "owner": "p0",
+            "last": 101,
+            "delivered": 1,
+            "read": 0,
+        }])
     );
 
     let mut app = Socket::subscribed(&node, &bob, &id).await;

@@ -57,7 +57,8 @@ async fn latency_in_large_groups() {
     let sockets = all.len();
     let deliveries = times.len();
     println!(
-        "{sockets} sockets, {deliveries} deliveries: median {median:.1?}, P99 {p99:.1?}, {cores:.2} cores"
+        "{sockets} sockets, {deliveries} deliveries: \
+         median {median:.1?}, P99 {p99:.1?}, {cores:.2} cores"
     );
 }
 

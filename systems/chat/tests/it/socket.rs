@@ -154,5 +154,8 @@ impl Socket {
 
 /// Returns the parameters of `publish`. The start of the text is the `client_id`.
 pub(crate) fn message(id: &str, text: &str) -> Value {
-    json!({ "channel": format!("chat:{id}"), "data": { "client_id": format!("{text:.30}"), "text": text } })
+    json!({
+        "channel": format!("chat:{id}"),
+        "data": { "client_id": format!("{text:.30}"), "text": text },
+    })
 }
