@@ -64,7 +64,8 @@ impl From<QuotaError> for FeedError {
         match error {
             QuotaError::Db(error) => error.into(),
             QuotaError::Exceeded { limit } => Self::Invalid(format!(
-                "Your files can have at most {limit} bytes together. Delete posts with files to free space. \
+                "Your files can have at most {limit} bytes together. \
+                 Delete posts with files to free space. \
                  Uploads without a post count for one day."
             )),
         }

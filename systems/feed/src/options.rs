@@ -36,7 +36,12 @@ pub struct Options {
     pub quota: u64,
     /// How long to wait for the ranking before sending the feed in chronological order, such as
     /// 500ms
-    #[arg(long, value_name = "DURATION", default_value = "200ms", value_parser = voussoir::duration::parse)]
+    #[arg(
+        long,
+        value_name = "DURATION",
+        default_value = "200ms",
+        value_parser = voussoir::duration::parse
+    )]
     pub ranking_timeout: Duration,
     /// Rebuild all timelines from the posts and follows, and then start
     #[arg(long)]

@@ -80,7 +80,8 @@ pub(crate) fn html(content: &Content, origin: &str) -> String {
                 match content.mentions.iter().find(|(_, known)| known.eq_ignore_ascii_case(name)) {
                     Some((id, _)) => write!(
                         html,
-                        r#"<span class="h-card"><a href="{origin}/#user={id}" class="u-url mention">@<span>{name}</span></a></span>"#
+                        "<span class=\"h-card\"><a href=\"{origin}/#user={id}\" \
+                         class=\"u-url mention\">@<span>{name}</span></a></span>"
                     ),
                     None => html.write_str(source),
                 }
@@ -90,7 +91,8 @@ pub(crate) fn html(content: &Content, origin: &str) -> String {
             Token::Hashtag(_) if content.hashtags.is_empty() => html.write_str(source),
             Token::Hashtag(name) => write!(
                 html,
-                r#"<a href="{origin}/#tag={}" class="mention hashtag" rel="tag">#<span>{name}</span></a>"#,
+                "<a href=\"{origin}/#tag={}\" class=\"mention hashtag\" rel=\"tag\">\
+                 #<span>{name}</span></a>",
                 name.to_lowercase()
             ),
         };

@@ -110,7 +110,12 @@ fn configuration() -> Value {
             "image_size_limit": MAX_UPLOAD,
             "video_size_limit": MAX_UPLOAD,
         },
-        "polls": { "max_options": 0, "max_characters_per_option": 0, "min_expiration": 0, "max_expiration": 0 },
+        "polls": {
+            "max_options": 0,
+            "max_characters_per_option": 0,
+            "min_expiration": 0,
+            "max_expiration": 0,
+        },
         "accounts": { "max_featured_tags": 0 },
         "translation": { "enabled": false },
         "urls": {},

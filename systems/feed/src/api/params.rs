@@ -87,7 +87,8 @@ impl Params {
         // gets its own copy of the name, so a small body could otherwise take a lot of memory.
         if name.len() > MAX_NAME || self.0.len() == MAX_VALUES {
             return Err(FeedError::Invalid(format!(
-                "A request can have at most {MAX_VALUES} values, with names of at most {MAX_NAME} bytes."
+                "A request can have at most {MAX_VALUES} values, \
+                 with names of at most {MAX_NAME} bytes."
             )));
         }
 

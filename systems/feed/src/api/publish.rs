@@ -98,7 +98,8 @@ async fn content(app: &App, params: &Params) -> Result<Content> {
         || text::length(text) + text::length(warning) > MAX_CHARACTERS
     {
         let expected = format!(
-            "at most {MAX_CHARACTERS} characters and {MAX_BYTES} bytes, together with `spoiler_text`"
+            "at most {MAX_CHARACTERS} characters and {MAX_BYTES} bytes, \
+             together with `spoiler_text`"
         );
         return Err(FeedError::invalid("status", expected));
     }

@@ -74,11 +74,13 @@ pub(crate) async fn derive_the_rest(tx: &mut Tx) -> Result<()> {
                  followers = (select count(*) from follows where followed = users.id),
                  following = (select count(*) from follows where follower = users.id),
                  posts = (select count(*) from posts where author = users.id),
-                 last_posted = (select coalesce(max(created), 0) from posts where author = users.id)"
+                 last_posted = (select coalesce(max(created), 0) from posts
+                                where author = users.id)"
         ),
         sql!(
             "update posts set delivery = 'pulled'
-             where author in (select id from users cross join settings where followers >= pull_from)"
+             where author in (select id from users cross join settings
+                              where followers >= pull_from)"
         ),
         sql!("update id_sequence set last_id = greatest(last_id, (select max(id) from posts))"),
     ] {

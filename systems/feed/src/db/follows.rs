@@ -15,7 +15,8 @@ pub(crate) async fn insert(
     shows_boosts: bool,
 ) -> Result<()> {
     let insert = sql!(
-        "insert into follows(id, follower, followed, shows_boosts) values (:id, :follower, :author, :shows_boosts)",
+        "insert into follows(id, follower, followed, shows_boosts)
+         values (:id, :follower, :author, :shows_boosts)",
         id,
         follower,
         author,

@@ -19,7 +19,8 @@ use crate::user::UserId;
 const LIFETIME: Duration = Duration::from_secs(24 * 3600);
 
 pub(crate) async fn insert(tx: &mut Tx, id: MediaId, owner: UserId, name: &str) -> Result<()> {
-    let insert = "insert into media(id, owner, name, expires) values (:id, :owner, :name, now_ms() + :lifetime)";
+    let insert = "insert into media(id, owner, name, expires)
+                  values (:id, :owner, :name, now_ms() + :lifetime)";
     tx.execute(sql!(insert, id, owner, name, lifetime = LIFETIME)).await.map(drop)
 }
 
@@ -39,14 +40,16 @@ pub(crate) async fn save(db: &Db, media: &Media) -> Result<bool> {
 /// Returns one of the owner's finished uploads, unless a post already uses it.
 pub(crate) async fn waiting(db: &Db, id: MediaId, owner: UserId) -> Result<Option<Media>> {
     let select = "select * from media
-                  where id = :id and owner = :owner and content_type is not null and expires is not null";
+                  where id = :id and owner = :owner
+                    and content_type is not null and expires is not null";
     db.optional(sql!(select, id, owner)).await
 }
 
 /// Like [`waiting`], but makes the upload part of a post.
 pub(crate) async fn attach(tx: &mut Tx, id: MediaId, owner: UserId) -> Result<Option<Media>> {
     let update = "update media set expires = null
-                  where id = :id and owner = :owner and content_type is not null and expires is not null
+                  where id = :id and owner = :owner
+                    and content_type is not null and expires is not null
                   returning *";
     tx.optional(sql!(update, id, owner)).await
 }

@@ -99,8 +99,8 @@ pub(crate) async fn count_reaction(
 ) -> Result<()> {
     let step_of = |counted| if reaction == counted { step } else { 0 };
     let update = sql!(
-        "update posts set likes = likes + :likes, boosts = boosts + :boosts, replies = replies + :replies,
-             weight = coalesce(:weight, weight)
+        "update posts set likes = likes + :likes, boosts = boosts + :boosts,
+             replies = replies + :replies, weight = coalesce(:weight, weight)
          where id = :id",
         likes = step_of(Reaction::Like),
         boosts = step_of(Reaction::Boost),
@@ -137,7 +137,8 @@ pub(crate) async fn ancestors(db: &Db, post: PostId, limit: u16) -> Result<Vec<P
         "with recursive above(id, parent, depth) as (
              select id, reply_to, 0 from posts where id = :post
              union all
-             select posts.id, reply_to, depth + 1 from above join posts on posts.id = parent where depth < :limit
+             select posts.id, reply_to, depth + 1 from above join posts on posts.id = parent
+             where depth < :limit
          )
          select id from above where depth > 0 order by depth",
         post,
@@ -201,7 +202,8 @@ pub(crate) async fn list(db: &Db, filter: &Filter, window: Window) -> Result<Vec
     }
     if filter.exclude_replies {
         select.push(sql!(
-            "and (reply_to is null or author = (select author from posts parent where parent.id = visible.reply_to))"
+            "and (reply_to is null
+                  or author = (select author from posts parent where parent.id = visible.reply_to))"
         ));
     }
     if filter.exclude_boosts {

@@ -93,7 +93,8 @@ pub(crate) async fn senders(
 pub(crate) async fn favorite_authors(db: &Db, sender: UserId) -> Result<Vec<(UserId, u32)>> {
     let select = sql!(
         "select author, count(*) from (
-             select author, active from reactions where sender = :sender order by post desc limit 500
+             select author, active from reactions where sender = :sender
+             order by post desc limit 500
          ) newest
          where active > 0 and author <> :sender group by author",
         sender

@@ -25,7 +25,8 @@ pub(crate) async fn horizon(db: &Db) -> Result<Cursor> {
 /// Moves the horizon forward to the last post before `time`. Returns whether it has moved.
 pub(crate) async fn move_horizon(tx: &mut Tx, time: i64) -> Result<bool> {
     let update = sql!(
-        "with newest as (select id from posts where created < :time order by created desc, id desc limit 1)
+        "with newest as (select id from posts where created < :time
+                         order by created desc, id desc limit 1)
          update settings set horizon = newest.id from newest where horizon < newest.id",
         time
     );
@@ -36,7 +37,8 @@ pub(crate) async fn move_horizon(tx: &mut Tx, time: i64) -> Result<bool> {
 /// a node with a wrong clock cannot make the sequence jump far ahead.
 pub(crate) async fn next_id(tx: &mut Tx, epoch: Duration, ids_per_millisecond: i64) -> Result<i64> {
     let update = sql!(
-        "update id_sequence set last_id = greatest(last_id + 1, (now_ms() - :epoch) * :ids_per_millisecond)
+        "update id_sequence
+         set last_id = greatest(last_id + 1, (now_ms() - :epoch) * :ids_per_millisecond)
          returning last_id",
         epoch,
         ids_per_millisecond

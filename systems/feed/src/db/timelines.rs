@@ -18,6 +18,7 @@ pub(crate) enum Pull {
 
 /// Builds the SQL for [`merge`]. The direction and the condition are part of the text instead of
 /// parameters, because the database needs them to choose its indexes.
+#[rustfmt::skip]
 macro_rules! merge {
     (order by id $direction:literal, pull where $condition:literal) => {
         concat!(
@@ -32,7 +33,8 @@ macro_rules! merge {
                      -- Skips deleted posts, and the boosts that the reader has turned off.
                      and 1 = (
                          select case when boost_of is null then 1 else (
-                             select shows_boosts from follows where follower = :reader and followed = visible.author
+                             select shows_boosts from follows
+                             where follower = :reader and followed = visible.author
                          ) end
                          from visible where visible.id = post
                      )
@@ -129,7 +131,8 @@ pub(crate) async fn add_post(
     let insert = sql!(
         "insert into timelines(reader, post, author)
          select follower, fanned_out.id, author from fanned_out cross join follows
-         where fanned_out.id = :post and followed = :author and follower > :after and follower <= :last
+         where fanned_out.id = :post and followed = :author
+           and follower > :after and follower <= :last
          on conflict do nothing",
         post,
         author,
@@ -148,7 +151,8 @@ pub(crate) async fn remove_post(
     let (after, last) = followers.bounds();
     let delete = sql!(
         "delete from timelines where post = :post and reader in (
-             select follower from follows where followed = :author and follower > :after and follower <= :last
+             select follower from follows
+             where followed = :author and follower > :after and follower <= :last
          )",
         post,
         author,

@@ -23,7 +23,8 @@ pub(crate) struct Range {
 
 pub(crate) async fn insert_unless_named(tx: &mut Tx, id: UserId, name: &str) -> Result<()> {
     let insert = sql!(
-        "insert into users(id, name, created) values (:id, :name, :now) on conflict(name) do nothing",
+        "insert into users(id, name, created) values (:id, :name, :now)
+         on conflict(name) do nothing",
         id,
         name,
         now = now()
@@ -49,7 +50,8 @@ pub(crate) async fn search(db: &Db, prefix: &str, range: Range) -> Result<Vec<Us
     // any collation.
     let select = sql!(
         "select id from (
-             select id, name from users where name >= :prefix order by name limit :limit offset :offset
+             select id, name from users where name >= :prefix
+             order by name limit :limit offset :offset
          ) near
          where substr(name, 1, length(:prefix)) = :prefix order by name",
         prefix,

@@ -113,7 +113,9 @@ async fn an_error_names_the_field_or_the_limit() {
 #[tokio::test]
 async fn html_in_a_post_is_escaped() {
     let site = Site::start(EMPTY).await;
-    let draft = json!({ "status": "<script>&\njavascript:x http://a/?b&c\"onclick=\"x #\"><b> @\"><b> #a\u{d4e}\"" });
+    let draft = json!({
+        "status": "<script>&\njavascript:x http://a/?b&c\"onclick=\"x #\"><b> @\"><b> #a\u{d4e}\"",
+    });
     let post = ok(site.user("ada").await.draft(&draft)).await;
 
     let url = "http://a/?b&amp;c";
@@ -196,8 +198,10 @@ async fn one_author_cannot_fill_the_timelines() {
 
     let many = format!(
         "with recursive numbers(n) as (select 1 union all select n + 1 from numbers where n < 999)
-         insert into posts(id, author, created, content, delivery) select n, {}, {}, '{{}}', 'pushed' from numbers",
-        bot.id, common::time::now()
+         insert into posts(id, author, created, content, delivery)
+         select n, {}, {}, '{{}}', 'pushed' from numbers",
+        bot.id,
+        common::time::now()
     );
     site.sql(&many).await;
 

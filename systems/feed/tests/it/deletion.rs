@@ -22,7 +22,11 @@ async fn a_deleted_post_is_gone_on_all_nodes_immediately_even_while_redis_is_fro
         is_frozen.send_replace(freezes);
         let parent = here.post("parent").await;
         let upload = ok(here.upload(IMAGE)).await;
-        let draft = json!({ "status": "oops @bob #tag", "in_reply_to_id": parent, "media_ids": [upload["id"]] });
+        let draft = json!({
+            "status": "oops @bob #tag",
+            "in_reply_to_id": parent,
+            "media_ids": [upload["id"]],
+        });
         let post = id(&ok(here.draft(&draft)).await);
 
         there.react(post, "favourite").await;

@@ -14,7 +14,8 @@ async fn after_a_crash_during_a_fan_out_each_follower_has_the_post_once() {
     // Add 4,999 fake followers with small ids. The real fan has the largest id, so the fan-out
     // reaches them last.
     fan.follow(&star).await;
-    let numbers = "with recursive numbers(n) as (select 1 union all select n + 1 from numbers where n < 4999)";
+    let numbers = "with recursive numbers(n) as
+                   (select 1 union all select n + 1 from numbers where n < 4999)";
     site.sql(&format!(
         "{numbers} insert into follows(follower, followed) select n, {} from numbers",
         star.id
@@ -63,7 +64,8 @@ async fn posts_are_pulled_while_too_many_jobs_wait() {
     let ada = site.user("ada").await;
     let bob = site.user("bob").await;
     ada.follow(&bob).await;
-    let numbers = "with recursive numbers(n) as (select 0 union all select n + 1 from numbers where n < 10000)";
+    let numbers = "with recursive numbers(n) as
+                   (select 0 union all select n + 1 from numbers where n < 10000)";
     let jobs = "insert into jobs(id, queue, payload, due) \
                 select cast(n as text), 'timelines', '', now_ms() + 3600000 from numbers";
     site.sql(&format!("{numbers} {jobs}")).await;

@@ -107,7 +107,8 @@ async fn obtain_app_access(body: Body, guest: &User, some_user: i64) -> Value {
 async fn log_in(body: Body, guest: &User, browser: &User, app: &Value) -> User {
     let client_id = string(&app["client_id"]);
     let path = format!(
-        "/oauth/authorize?client_id={client_id}&scope=read+write+push&redirect_uri={OUT_OF_BAND}&response_type=code"
+        "/oauth/authorize?client_id={client_id}&scope=read+write+push\
+         &redirect_uri={OUT_OF_BAND}&response_type=code"
     );
     assert_eq!(answer(guest.request("GET", &path)).await.0, 200);
     let consent = ok(browser.request("POST", &path)).await;
@@ -150,8 +151,10 @@ async fn act_as_the_user(body: Body, me: &User, other: &User) -> i64 {
     ok(body.post(me, &format!("statuses/{}/reblog", id(&post)), &[])).await;
     ok(body.post(me, &format!("statuses/{}/favourite", id(&post)), &[])).await;
 
-    let lists = "timelines/home lists favourites bookmarks conversations scheduled_statuses follow_requests \
-                 mutes blocks notifications suggestions filters domain_blocks endorsements featured_tags";
+    let lists = "timelines/home lists favourites bookmarks \
+                 conversations scheduled_statuses follow_requests \
+                 mutes blocks notifications suggestions filters \
+                 domain_blocks endorsements featured_tags";
     for list in lists.split(' ') {
         assert!(me.get(list).await.is_array(), "{list}");
     }

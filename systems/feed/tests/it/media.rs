@@ -91,7 +91,8 @@ async fn status_after(socket: &mut TcpStream, bytes: &[u8]) -> u16 {
 async fn begin_upload(site: &Site, user: &User, start: &str) -> TcpStream {
     let mut socket = connect(site).await;
     let head = format!(
-        "POST /api/v1/media HTTP/1.1\r\nhost: a\r\nauthorization: Bearer {}\r\ncontent-type: {FORM}\r\n\
+        "POST /api/v1/media HTTP/1.1\r\nhost: a\r\nauthorization: Bearer {}\r\n\
+         content-type: {FORM}\r\n\
          transfer-encoding: chunked\r\n\r\n10000000\r\n{start}",
         user.token
     );

@@ -26,7 +26,8 @@ const HONORED: [(&str, &str); 14] = [
     ("POST accounts/{bob}/follow?reblogs=1", "reblogs=0"),
     (
         "POST statuses?status=x",
-        "status=y media_ids[]={upload} in_reply_to_id={post} sensitive=1 spoiler_text=y language=de",
+        "status=y media_ids[]={upload} in_reply_to_id={post} \
+         sensitive=1 spoiler_text=y language=de",
     ),
     (
         "POST apps?client_name=x&redirect_uris=a:b",
@@ -38,7 +39,8 @@ const HONORED: [(&str, &str); 14] = [
 const REJECTED: [(&str, &str); 4] = [
     (
         "POST statuses?status=x",
-        "visibility=private poll[options][]=a poll[expires_in]=300 poll[multiple]=1 poll[hide_totals]=1 \
+        "visibility=private poll[options][]=a poll[expires_in]=300 \
+         poll[multiple]=1 poll[hide_totals]=1 \
          scheduled_at=2099-01-01 quoted_status_id={post}",
     ),
     ("POST statuses/{post}/reblog", "visibility=unlisted"),

@@ -65,7 +65,8 @@ impl Bench {
         let mut times = join_all(requests).await;
         times.sort();
         println!(
-            "{title}, {rate}/s: P50 {:.1?}, P99 {:.1?}, {:.1} posts per page, {} fallbacks, {:.0}/s per core",
+            "{title}, {rate}/s: P50 {:.1?}, P99 {:.1?}, {:.1} posts per page, \
+             {} fallbacks, {:.0}/s per core",
             times[times.len() / 2],
             times[times.len() * 99 / 100],
             posts.get() as f64 / f64::from(count),
@@ -91,7 +92,8 @@ impl Bench {
         let posts = count("posts").await - posts;
         let rows = count("timelines").await - rows;
         println!(
-            "{title}: {:.1} posts/s, {:.0} rows per post, {:.0} rows/s, {:.0} machines for 3.5 million rows/s",
+            "{title}: {:.1} posts/s, {:.0} rows per post, {:.0} rows/s, \
+             {:.0} machines for 3.5 million rows/s",
             posts / seconds,
             rows / posts,
             rows / seconds,
@@ -170,7 +172,8 @@ async fn feeds_arrive_while_posts_are_pushed() {
     // each request has to read all of them.
     let bot = bench.site.user("bot").await;
     let replies = format!(
-        "with recursive numbers(n) as (select 1 union all select n + 1 from numbers where n < 100000)
+        "with recursive numbers(n) as
+             (select 1 union all select n + 1 from numbers where n < 100000)
          insert into posts(id, author, created, content, delivery, reply_to)
          select 1000000000 + n, {}, 1, '{{}}', 'pulled', 0 from numbers",
         bot.id
