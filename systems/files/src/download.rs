@@ -99,7 +99,11 @@ async fn read_part(
 async fn read_or_mark(tree: &Tree, chunk: &Chunk) -> Result<Bytes> {
     let bytes = read(&tree.app.objects, chunk).await;
     if matches!(bytes, Err(Error::Damaged)) {
-        tracing::error!(owner = %tree.owner, hash = %chunk.hash, "a chunk is damaged or missing: run --verify");
+        tracing::error!(
+            owner = %tree.owner,
+            hash = %chunk.hash,
+            "a chunk is damaged or missing: run --verify"
+        );
         db::chunks::set_damaged(&tree.app.db, &tree.owner, chunk, true).await?;
     }
     bytes

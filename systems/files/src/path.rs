@@ -33,7 +33,8 @@ impl FilePath {
         let is_plain = !name.contains(|character: char| character == '/' || character.is_control());
         if name.len() > MAX_NAME || !is_plain || matches!(&*name, "" | "." | "..") {
             let expected = format!(
-                "names of at most {MAX_NAME} bytes without `/` and control characters, other than `.` and `..`"
+                "names of at most {MAX_NAME} bytes without `/` and control characters, \
+                 other than `.` and `..`"
             );
             return Err(Error::invalid("path", expected));
         }

@@ -57,7 +57,8 @@ pub(crate) async fn usable(tx: &mut TreeTx, hashes: &[Hash]) -> Result<Vec<Statu
         concat!(
             "select hash, size, object, is_released, keep_until from chunks
              where owner = :owner and hash in :hashes and is_damaged = 0
-                 and (epoch = :epoch and (is_released = 0 or keep_until > :now) or object is null or",
+                 and (epoch = :epoch and (is_released = 0 or keep_until > :now)
+                      or object is null or",
             chunk_is_used!(),
             ")"
         ),
@@ -102,7 +103,8 @@ pub(crate) async fn release(tx: &mut TreeTx, hashes: &[Hash]) -> Result<Vec<u64>
         concat!(
             "update chunks set is_released = 1
              where owner = :owner and hash in :hashes and is_released = 0
-                 and not exists(select 1 from holds where holds.owner = :owner and holds.hash = chunks.hash)
+                 and not exists(select 1 from holds
+                                where holds.owner = :owner and holds.hash = chunks.hash)
                  and not",
             chunk_is_used!(),
             "returning size"
@@ -168,7 +170,8 @@ impl db::FromRow for Listed {
 pub(crate) async fn list(db: &Db, after: Option<&Listed>) -> Result<Vec<Listed>> {
     db.all(sql!(
         "select owner, is_damaged, hash, size, object, inline from chunks
-         where (owner, hash) > (coalesce(:owner, ''), coalesce(:hash, '')) order by owner, hash limit 200",
+         where (owner, hash) > (coalesce(:owner, ''), coalesce(:hash, ''))
+         order by owner, hash limit 200",
         owner = after.map(|last| &last.owner),
         hash = after.map(|last| &last.chunk.hash)
     ))

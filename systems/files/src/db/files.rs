@@ -15,7 +15,8 @@ pub(crate) const PAGE: usize = 500;
 macro_rules! select_entries {
     ($rest:literal) => {
         concat!(
-            "select seq as version, path, kind, content, size, modified, at, properties from files ",
+            "select seq as version, path, kind, content, size, modified, at, properties
+             from files ",
             $rest
         )
     };
@@ -83,7 +84,8 @@ pub(crate) async fn descendants(
     let start = format!("{folder}/");
     db.all(sql!(
         select_entries!(
-            "where owner = :owner and path > :after and path < :folder || '0' order by path limit :page"
+            "where owner = :owner and path > :after and path < :folder || '0'
+             order by path limit :page"
         ),
         owner,
         folder,
@@ -133,9 +135,10 @@ pub(crate) async fn measure(
     tx.one(sql!(
         concat!(
             "select count(*) as entries, max(bytes) as longest_path, max(seq) as newest,
-                 cast(sum(1 + bytes / :step) * :row as bigint) as fees, cast(sum(properties) as bigint) as properties
-             from (select octet_length(path) - octet_length(:path) + octet_length(:to) as bytes, seq,
-                     octet_length(properties) - length('[]') as properties
+                 cast(sum(1 + bytes / :step) * :row as bigint) as fees,
+                 cast(sum(properties) as bigint) as properties
+             from (select octet_length(path) - octet_length(:path) + octet_length(:to) as bytes,
+                     seq, octet_length(properties) - length('[]') as properties
                  from files where",
             subtree!(),
             "limit :limit) as subtree"
@@ -154,14 +157,18 @@ pub(crate) async fn measure(
 pub(crate) async fn copy(tx: &mut TreeTx, path: &FilePath, to: &FilePath) -> Result<u64> {
     let insert = sql!(
         concat!(
-            "insert into files(owner, seq, path, kind, content, size, modified, at, parent, properties)
-             select owner, :latest + row_number() over (order by path), :to || substr(path, length(:path) + 1),
+            "insert into files(owner, seq, path, kind, content, size, modified, at,
+                 parent, properties)
+             select owner, :latest + row_number() over (order by path),
+                 :to || substr(path, length(:path) + 1),
                  kind, content, size, modified, :now,
-                 case when path = :path then :parent else :to || substr(parent, length(:path) + 1) end, properties
+                 case when path = :path then :parent
+                     else :to || substr(parent, length(:path) + 1) end, properties
              from files where",
             subtree!(),
             "on conflict(owner, path) do update set seq = excluded.seq, content = excluded.content,
-                 size = excluded.size, modified = excluded.modified, at = excluded.at, properties = excluded.properties"
+                 size = excluded.size, modified = excluded.modified, at = excluded.at,
+                 properties = excluded.properties"
         ),
         path,
         to,

@@ -25,7 +25,8 @@ pub(crate) async fn insert(
 ) -> Result<()> {
     let insert = sql!(
         "with held(hash) as (values :hashes)
-         insert into holds(owner, hash, upload, expires) select :owner, hash, :upload, :now + :keep from held where true
+         insert into holds(owner, hash, upload, expires)
+         select :owner, hash, :upload, :now + :keep from held where true
          on conflict(owner, hash, upload) do update set expires = excluded.expires",
         hashes = db::rows(hashes.map(|hash| (hash,))),
         upload,
@@ -80,7 +81,8 @@ pub(crate) async fn unfinished(db: &Db, owner: &Owner) -> Result<(u64, u64)> {
     db.one(sql!(
         concat!(
             "select count(*), cast(coalesce(sum(size), 0) as bigint) from chunks
-             where owner = :owner and hash in array(select hash from holds where owner = :owner) and not",
+             where owner = :owner and hash in array(select hash from holds where owner = :owner)
+                 and not",
             chunk_is_used!()
         ),
         owner

@@ -13,7 +13,8 @@ db::from_row!(Lock { token, path, is_shared, is_deep, holder, timeout });
 /// from now, because those can only have been created while the clock was wrong.
 pub(super) fn select(owner: &Owner) -> Sql {
     sql!(
-        "select token, path, shared as is_shared, deep as is_deep, holder, greatest(expires - now_ms(), 0) as timeout
+        "select token, path, shared as is_shared, deep as is_deep, holder,
+             greatest(expires - now_ms(), 0) as timeout
          from locks where owner = :owner and expires - now_ms() between 1 and 3600000",
         owner
     )

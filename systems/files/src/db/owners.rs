@@ -34,7 +34,8 @@ impl FromRow for Locked {
 
 pub(crate) async fn counters(db: &Db, owner: &Owner) -> Result<Counters> {
     let select = sql!(
-        "select seq as latest, floor, used, retained, locks_until, saves_until from owners where owner = :owner",
+        "select seq as latest, floor, used, retained, locks_until, saves_until
+         from owners where owner = :owner",
         owner
     );
     Ok(db.optional(select).await?.unwrap_or_default())

@@ -55,7 +55,8 @@ pub(crate) async fn delete_unused(
 ) -> Result<Vec<Hash>> {
     tx.all(sql!(
         "delete from parts where owner = :owner and content in :contents and not exists(
-             select 1 from versions where versions.owner = :owner and versions.content = parts.content)
+             select 1 from versions
+             where versions.owner = :owner and versions.content = parts.content)
          returning chunk",
         contents = db::list(contents)
     ))
@@ -72,7 +73,8 @@ pub(crate) async fn page(
 ) -> Result<Vec<Part>> {
     db.all(sql!(
         "select stop, hash, size, object, inline from
-             (select stop, chunk from parts where owner = :owner and content = :content and stop > :start
+             (select stop, chunk from parts
+              where owner = :owner and content = :content and stop > :start
               order by stop limit 32) as page
          join chunks on owner = :owner and hash = chunk where stop - size < :end order by stop",
         owner,

@@ -38,7 +38,8 @@ pub(crate) async fn find(db: &Db, token: &LinkToken) -> Result<Option<(Owner, Fi
 /// Returns a path's active link, or creates one with `token` if there is none.
 pub(crate) async fn upsert(tx: &mut TreeTx, path: &FilePath, token: &LinkToken) -> Result<Share> {
     tx.execute(sql!(
-        "delete from shares where owner = :owner and (ends <= :now or ends is not null and path = :path)",
+        "delete from shares
+         where owner = :owner and (ends <= :now or ends is not null and path = :path)",
         path
     ))
     .await?;
@@ -81,7 +82,8 @@ pub(crate) async fn suspend(tx: &mut TreeTx, path: &FilePath, ends: i64) -> Resu
 pub(crate) async fn resume(tx: &mut TreeTx, horizon: Duration) -> Result<()> {
     let update = sql!(
         "update shares set ends = null where owner = :owner and ends - :now between 1 and :horizon
-             and exists(select 1 from files where files.owner = :owner and files.path = shares.path and kind = 'file')",
+             and exists(select 1 from files
+                 where files.owner = :owner and files.path = shares.path and kind = 'file')",
         horizon
     );
     tx.execute(update).await.map(drop)

@@ -24,8 +24,10 @@ macro_rules! columns {
 macro_rules! is_missing {
     () => {
         " seq <= :as_of and kind in ('file', 'folder')
-          and not exists(select 1 from files where files.owner = :owner and files.path = versions.path)
-          and not exists(select 1 from versions as later where later.owner = :owner and later.path = versions.path
+          and not exists(select 1 from files
+              where files.owner = :owner and files.path = versions.path)
+          and not exists(select 1 from versions as later
+              where later.owner = :owner and later.path = versions.path
               and later.seq > versions.seq and later.seq <= :as_of and later.kind <> 'kept') "
     };
 }
@@ -87,7 +89,8 @@ pub(crate) async fn after(db: &Db, owner: &Owner, version: Version) -> Result<Ve
 /// Returns the latest version of exactly this path.
 pub(crate) async fn latest(tx: &mut TreeTx, path: &FilePath) -> Result<Option<(Version, Kind)>> {
     tx.optional(sql!(
-        "select seq, kind from versions where owner = :owner and path = :path order by seq desc limit 1",
+        "select seq, kind from versions where owner = :owner and path = :path
+         order by seq desc limit 1",
         path
     ))
     .await
@@ -131,7 +134,8 @@ pub(crate) async fn log_deleted(tx: &mut TreeTx, path: &FilePath) -> Result<u64>
     let insert = sql!(
         concat!(
             "insert into versions(owner, seq, path, kind, content, size, modified, at, as_of)
-             select owner, :latest + row_number() over (order by path desc), path, 'deleted', '', 0, :now, :now, :as_of
+             select owner, :latest + row_number() over (order by path desc),
+                 path, 'deleted', '', 0, :now, :now, :as_of
              from files where",
             subtree!()
         ),
@@ -151,7 +155,8 @@ pub(crate) async fn measure_missing(
 ) -> Result<(usize, u64)> {
     tx.one(sql!(
         concat!(
-            "select count(*), cast(coalesce(sum(1 + octet_length(path) / :step), 0) * :row as bigint)
+            "select count(*),
+                 cast(coalesce(sum(1 + octet_length(path) / :step), 0) * :row as bigint)
              from (select path from versions where",
             subtree!(),
             "and",
@@ -204,11 +209,13 @@ pub(crate) async fn purgeable(
     tx.all(sql!(
         concat!(
             "select seq, coalesce((select 1 from parts
-                 where parts.owner = :owner and parts.content = versions.content limit 1 offset :many), 0)
+                 where parts.owner = :owner and parts.content = versions.content
+                 limit 1 offset :many), 0)
              from versions where",
             subtree!(":first"),
             "and seq between :oldest and :newest and not exists(select 1 from files
-                 where files.owner = :owner and files.path = versions.path and files.seq = versions.seq)
+                 where files.owner = :owner and files.path = versions.path
+                     and files.seq = versions.seq)
              order by path, seq limit :page"
         ),
         path,
@@ -240,7 +247,8 @@ pub(crate) async fn using(
 ) -> Result<Vec<(FilePath, Version)>> {
     db.all(sql!(
         "select path, seq from versions
-         where owner = :owner and content in (select content from parts where owner = :owner and chunk = :chunk)",
+         where owner = :owner
+             and content in (select content from parts where owner = :owner and chunk = :chunk)",
         owner,
         chunk
     ))

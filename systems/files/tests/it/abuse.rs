@@ -135,7 +135,8 @@ async fn listings_that_nobody_reads_block_neither_other_visitors_nor_other_users
     // Add enough entries that a listing of the folder does not fit into a connection's buffers.
     let fill = sql!(
         "with recursive numbers(n) as (select 1 union all select n + 1 from numbers where n < 20000)
-         insert into files select 'bob', 1, '/big/' || :name || n, 'folder', '', 0, 0, 0, '/big', '[]' from numbers",
+         insert into files
+         select 'bob', 1, '/big/' || :name || n, 'folder', '', 0, 0, 0, '/big', '[]' from numbers",
         name = "#".repeat(240)
     );
     database(&data).await.with_timeout(Duration::from_mins(2)).execute(fill).await.unwrap();
@@ -184,7 +185,9 @@ async fn locks_links_and_the_work_of_one_request_are_bounded() {
         (255, "locks select 'ada', 't' || n, '/' || n, 0, 0, '', now_ms() + 600000"),
     ] {
         let mut fill = sql!(
-            "with recursive numbers(n) as (select 1 union all select n + 1 from numbers where n < :count) insert into",
+            "with recursive numbers(n) as
+             (select 1 union all select n + 1 from numbers where n < :count)
+             insert into",
             count
         );
         fill.push(sql!(insert));

@@ -140,7 +140,10 @@ fn api_routes() -> Vec<Route> {
 }
 
 fn webdav_routes() -> Vec<Route> {
-    let property = r#"<propertyupdate xmlns="DAV:"><set><prop><a xmlns="x">{text}</a></prop></set></propertyupdate>"#;
+    let property = concat!(
+        r#"<propertyupdate xmlns="DAV:">"#,
+        r#"<set><prop><a xmlns="x">{text}</a></prop></set></propertyupdate>"#,
+    );
     let copy = Request::new("COPY /dav/{folder}").header("destination", "/dav/{unique}{text}");
     let methods = [
         Route::user(Request::new("PUT /dav/{unique}").body("{unique}{text}")),

@@ -70,7 +70,8 @@ async fn a_folder_with_several_pages_of_entries_is_restored_completely() {
     ada.ok("MKCOL /dav/seed").await;
     let fill = sql!(
         "with recursive numbers(n) as (select 1 union all select n + 1 from numbers where n < 2100)
-         insert into files select 'ada', 1, '/seed/' || n, 'folder', '', 0, 0, 0, '/seed', '[]' from numbers"
+         insert into files
+         select 'ada', 1, '/seed/' || n, 'folder', '', 0, 0, 0, '/seed', '[]' from numbers"
     );
     database(&site.data).await.execute(fill).await.unwrap();
     assert_eq!(ada.transfer("COPY", "/seed", "/big").await, 201);

@@ -152,7 +152,9 @@ impl User {
                 let verb = if self.random.u8(..4) == 0 { "remove" } else { "set" };
                 let value = "v".repeat(self.random.usize(..5000));
                 let body = format!(
-                    "<propertyupdate xmlns='DAV:'><{verb}><prop><p{action} xmlns='x'>{value}</p{action}></prop></{verb}></propertyupdate>"
+                    "<propertyupdate xmlns='DAV:'><{verb}><prop>\
+                     <p{action} xmlns='x'>{value}</p{action}>\
+                     </prop></{verb}></propertyupdate>"
                 );
                 self.send(dav("PROPPATCH").body(body)).await;
             }

@@ -93,7 +93,8 @@ async fn finder_replaces_a_file_and_apps_save_through_a_temporary_folder() {
     ada.put("/Übung.txt", "old").await;
     let link = ada.share("/Übung.txt").await;
 
-    let quota = "<D:propfind xmlns:D='DAV:'><D:prop><D:quota-available-bytes/><D:quota/></D:prop></D:propfind>";
+    let quota = "<D:propfind xmlns:D='DAV:'>\
+                 <D:prop><D:quota-available-bytes/><D:quota/></D:prop></D:propfind>";
     let space = text(ada.request("PROPFIND /dav/").header("depth", "0").body(quota)).await;
     assert!(space.contains(&format!(">{}<", 20_000_000_000 - ada.used().await)), "{space}");
 

@@ -115,7 +115,8 @@ async fn one_large_file() {
     let sync = timed(|| File::open(served.join("large")).unwrap().sync_all().unwrap());
     let [up, durable, down] = [up, up + sync, get(&url)].map(rate);
     println!(
-        "{megabytes} MB with rclone serve webdav: {up} up ({durable} until on the disk), {down} down"
+        "{megabytes} MB with rclone serve webdav: \
+         {up} up ({durable} until on the disk), {down} down"
     );
     fs::remove_dir_all(served).unwrap();
 
@@ -163,7 +164,10 @@ async fn many_small_files() {
             command.args(["--parallel", "--parallel-max", "8"]);
             let seconds = timed(|| assert!(command.status().unwrap().success()));
             let [rate, per_cpu] = [seconds, cpu(process) - before].map(|time| count as f64 / time);
-            println!("{count} {what} of 4 kB with {name}: {rate:.0} per second, {per_cpu:.0} per CPU second");
+            println!(
+                "{count} {what} of 4 kB with {name}: \
+                 {rate:.0} per second, {per_cpu:.0} per CPU second"
+            );
             per_cpu
         };
 

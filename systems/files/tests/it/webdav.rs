@@ -215,7 +215,8 @@ async fn properties_change_together_or_not_at_all_and_keep_their_xml() {
     ada.put("/f", "text").await;
     let set = async |elements: &str| {
         let body = format!(
-            "<D:propertyupdate xmlns:D='DAV:' xmlns:x='urn:x' xml:lang='de'><D:set><D:prop>{elements}</D:prop></D:set></D:propertyupdate>"
+            "<D:propertyupdate xmlns:D='DAV:' xmlns:x='urn:x' xml:lang='de'>\
+             <D:set><D:prop>{elements}</D:prop></D:set></D:propertyupdate>"
         );
         properties(&text(ada.request("PROPPATCH /dav/f").body(body)).await)
     };
@@ -333,8 +334,10 @@ async fn a_listing_fails_instead_of_being_silently_truncated() {
 
     bytes(ada.request("PUT /files/big/0").json(&json!({ "chunks": [] }))).await;
     let db = database(&site.data).await;
-    let fill = "with recursive numbers(n) as (select 1000 union all select n + 1 from numbers where n < 2199) \
-                insert into files select owner, seq, '/big/' || n, kind, content, size, modified, at, parent, '[]' \
+    let fill = "with recursive numbers(n) as \
+                (select 1000 union all select n + 1 from numbers where n < 2199) \
+                insert into files \
+                select owner, seq, '/big/' || n, kind, content, size, modified, at, parent, '[]' \
                 from numbers, files where path = '/big/0'";
     db.execute(sql!(fill)).await.unwrap();
 

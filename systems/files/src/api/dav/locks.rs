@@ -15,8 +15,10 @@ use crate::{db, files, locking};
 
 /// The value of the `supportedlock` property.
 pub(super) const SUPPORTED: &str = "\
-    <D:lockentry><D:lockscope><D:exclusive/></D:lockscope><D:locktype><D:write/></D:locktype></D:lockentry>\
-    <D:lockentry><D:lockscope><D:shared/></D:lockscope><D:locktype><D:write/></D:locktype></D:lockentry>";
+    <D:lockentry><D:lockscope><D:exclusive/></D:lockscope>\
+    <D:locktype><D:write/></D:locktype></D:lockentry>\
+    <D:lockentry><D:lockscope><D:shared/></D:lockscope>\
+    <D:locktype><D:write/></D:locktype></D:lockentry>";
 
 const MAX_HOLDER: usize = 1024;
 
@@ -150,7 +152,8 @@ fn active_lock(lock: &Lock, mount: &Mount, is_folder: bool) -> String {
     format!(
         "<D:activelock><D:lockscope><D:{scope}/></D:lockscope><D:locktype><D:write/></D:locktype>\
          <D:depth>{depth}</D:depth>{holder}<D:timeout>Second-{seconds}</D:timeout>\
-         <D:locktoken><D:href>{token}</D:href></D:locktoken><D:lockroot><D:href>{root}</D:href></D:lockroot>\
+         <D:locktoken><D:href>{token}</D:href></D:locktoken>\
+         <D:lockroot><D:href>{root}</D:href></D:lockroot>\
          </D:activelock>"
     )
 }

@@ -195,7 +195,8 @@ pub(super) fn error(status: StatusCode, code: &str, href: Option<&str>) -> Respo
 
 pub(super) fn document(root: &str, content: &str) -> String {
     format!(
-        "<?xml version=\"1.0\" encoding=\"utf-8\"?>\n<D:{root} xmlns:D=\"DAV:\">{content}</D:{root}>\n"
+        "<?xml version=\"1.0\" encoding=\"utf-8\"?>\n\
+         <D:{root} xmlns:D=\"DAV:\">{content}</D:{root}>\n"
     )
 }
 
