@@ -122,7 +122,8 @@ pub(crate) async fn roll_up(db: &Db, before: Minute, limit: u64) -> Result<u64> 
 
     let delete = sql!(
         "delete from click_counts where (link, minute, writer) in
-           (select link, minute, writer from click_counts where minute > 0 and minute < :before limit :limit)
+           (select link, minute, writer from click_counts
+            where minute > 0 and minute < :before limit :limit)
          returning link, clicks",
         before,
         limit

@@ -129,7 +129,8 @@ pub(crate) async fn count_public(db: &Db, most: u32) -> Result<u64> {
 /// first.
 pub(crate) async fn expired_public(db: &Db, now: i64, most: u64) -> Result<Vec<LinkName>> {
     db.all(sql!(
-        "select name from urls where by_team = 0 and expires_at <= :now order by expires_at limit :most",
+        "select name from urls where by_team = 0 and expires_at <= :now
+         order by expires_at limit :most",
         now,
         most
     ))

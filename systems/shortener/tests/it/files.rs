@@ -54,7 +54,8 @@ async fn deleting_a_popular_link_deletes_its_clicks_in_batches() {
     let db = database(&data).await;
     let details = sql!(
         "with recursive numbers(n) as (select 1 union all select n + 1 from numbers where n < 5000)
-         insert into clicks(id, link, at, agent, network, referrer) select n, id, 2, '', '', '' from numbers, urls"
+         insert into clicks(id, link, at, agent, network, referrer)
+         select n, id, 2, '', '', '' from numbers, urls"
     );
     db.execute(details).await.unwrap();
     db.execute(sql!("insert into click_counts select id, 0, 0, 0, 5000 from urls")).await.unwrap();

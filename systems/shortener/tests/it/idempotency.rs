@@ -77,10 +77,12 @@ async fn after_a_failed_commit_retries_with_the_same_key_get_409() {
     // checks such a constraint at the commit.
     for statement in [
         sql!(
-            "create table trap(id integer primary key, parent references trap deferrable initially deferred)"
+            "create table trap(id integer primary key,
+                 parent references trap deferrable initially deferred)"
         ),
         sql!(
-            "create trigger fail after insert on urls begin insert into trap(parent) values (-1); end"
+            "create trigger fail after insert on urls
+             begin insert into trap(parent) values (-1); end"
         ),
     ] {
         db.execute(statement).await.unwrap();

@@ -55,11 +55,14 @@ async fn old_click_details_are_deleted_and_old_counts_are_rolled_up() {
     let db = database(&data).await;
     for insert in [
         "insert into clicks(id, link, at, agent, network, referrer)
-         select n, case when n <= 7500 then '!regular_404' else urls.id end, n, '', '', '' from numbers, urls",
+         select n, case when n <= 7500 then '!regular_404' else urls.id end, n, '', '', ''
+         from numbers, urls",
         "insert into click_counts select urls.id, n, n % 3, 0, 2 from numbers, urls where n > 7500",
     ] {
-        let mut query =
-            sql!("with recursive numbers(n) as (select 1 union all select n + 1 from numbers where n < 10000)");
+        let mut query = sql!(
+            "with recursive numbers(n) as
+                  (select 1 union all select n + 1 from numbers where n < 10000)"
+        );
         query.push(sql!(insert));
         db.execute(query).await.unwrap();
     }
