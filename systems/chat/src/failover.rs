@@ -142,7 +142,8 @@ impl Failover {
         format!("{}-{timeline}-{name}", self.db.identity().epoch).into()
     }
 
-    /// Returns the lineage that this node must have from now on. All nodes agree on it through the database.
+    /// Checks for a failover, and returns the lineage that this node must use from now on. The
+    /// lineage is stored in the database, so all nodes agree on it.
     async fn check(
         &self,
         current: &Lineage,

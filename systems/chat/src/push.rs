@@ -52,7 +52,8 @@ const MAX_COUNT: u32 = 100;
 #[derive(Serialize, Deserialize)]
 struct Round {
     id: ConversationId,
-    /// The messages up to this one are due, even if the clock has jumped back since.
+    /// The message for which this round was scheduled. Messages up to this one always count as due,
+    /// even if the clock has jumped back and they look too recent.
     seq: Seq,
     traceparent: Option<String>,
 }

@@ -139,7 +139,8 @@ impl<'a> Throttle<'a> {
         let _ = self.limits.deliveries.until_ready_n(self.user, cost).await;
     }
 
-    /// Refunds the cost of a command that has a limit of its own.
+    /// Refunds one command to the user's command limit. This is for `publish`, which is charged to
+    /// the message limit instead.
     pub(crate) fn refund(&self) {
         self.limits.commands.refund(self.user, 1);
     }

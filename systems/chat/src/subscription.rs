@@ -20,7 +20,8 @@ pub(crate) struct Channel {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Topic {
     Messages,
-    /// The progress of all other members, except for those who have blocked the subscriber.
+    /// The receipt of the slowest other member, not counting members who have blocked the
+    /// subscriber.
     Receipts,
 }
 

@@ -13,15 +13,15 @@ pub(crate) struct Attachment {
     pub(crate) conversation: ConversationId,
     #[serde(rename = "type")]
     pub(crate) media_type: String,
-    /// In bytes.
+    /// The size in bytes.
     pub(crate) size: u64,
-    /// Milliseconds since the Unix epoch.
+    /// The time of the upload, in milliseconds since the Unix epoch.
     pub(crate) at: i64,
 }
 
 db::from_row!(Attachment { id, conversation, media_type, size, at });
 
-/// What a deleted attachment gives back to the quota of its owner.
+/// The owner and the size of a deleted attachment, which are needed to refund the owner's quota.
 pub(crate) struct Freed {
     pub(crate) owner: UserName,
     pub(crate) size: u64,

@@ -18,10 +18,10 @@ pub(crate) struct Unpushed {
 
 db::from_row!(Unpushed { seq, sender, age });
 
-/// How far a conversation's rounds of push messages have got.
+/// The progress of a conversation's rounds of push messages.
 pub(crate) struct Progress {
     pub(crate) pushed_seq: Seq,
-    /// The milliseconds that are left of the pause after the last round.
+    /// The remaining pause after the last round, in milliseconds.
     pub(crate) pause: u64,
 }
 

@@ -86,7 +86,8 @@ impl<'a> Subscriptions<'a> {
         self.all.iter_mut().for_each(Subscription::record_ping);
     }
 
-    /// Stores the receipts for all messages before the last ping.
+    /// Handles a pong by storing delivery receipts for all messages that were sent before the last
+    /// ping.
     pub(super) fn confirm(&mut self) {
         for subscription in &mut self.all {
             store_receipt(self.app, self.user, self.epoch, subscription);
