@@ -3,8 +3,8 @@
 //! Timelines hold only ids, so a like changes one row and not 20,000 copies. A page then needs about 40 rows, and each
 //! cache loads all of its misses with one query.
 //!
-//! We trust the caches for a post's content, but never for its existence. Every id in a response
-//! comes from a database query made by the same request. A deleted post therefore disappears from
+//! We trust the caches for a post's content, but never for its existence. Every post in a response
+//! was found by a database query made by the same request. A deleted post therefore disappears from
 //! all nodes as soon as the deletion commits, even if Redis is down, and a lost invalidation only
 //! causes a stale count.
 

@@ -40,9 +40,9 @@ pub(crate) struct Window {
 
 /// The queue in which this node's writes wait for the lock on the id sequence. Cloning is cheap.
 ///
-/// Without this queue, a burst of writes would wait inside the database (a lock convoy), where they
-/// would hold connections and other locks, would not be served fairly, and would time out after 2
-/// s.
+/// Without this queue, a burst of writes would wait inside the database (a lock convoy). There,
+/// they would hold connections and other locks, would not be served fairly, and would time out
+/// after two seconds.
 #[derive(Clone)]
 pub(crate) struct IdQueue(Bulkhead);
 

@@ -23,7 +23,7 @@ use crate::user::UserId;
 const ACT_FOR: &str = "act-for";
 
 /// A builder that wraps routes in the access middleware. The [`Viewer`] and [`Me`] extractors fail
-/// on a route that is not wrapped, so nobody can forget to declare a scope.
+/// on a route that is not wrapped, so a handler that uses them cannot run without a declared scope.
 pub(super) struct Access(Arc<App>);
 
 impl Access {
@@ -31,7 +31,7 @@ impl Access {
         Self(Arc::clone(app))
     }
 
-    /// Wraps a route so that an app's token must have `scope`. Anonymous requests are still
+    /// Wraps a route so that an app's token must have `scope`. Anonymous `GET` requests are still
     /// allowed, unless the handler extracts [`Me`] or the server runs with `--members-only`.
     pub(super) fn read(&self, scope: &'static str, route: Route<Arc<App>>) -> Route<Arc<App>> {
         route.layer(map_request_with_state((Arc::clone(&self.0), scope), authenticate))

@@ -129,7 +129,7 @@ async fn find_nodeinfo(headers: HeaderMap) -> Answer {
 }
 
 /// Describes the server software. Clients that support several kinds of servers choose their
-/// protocol by `software.name`, or else by `upstream`, so we name Mastodon there.
+/// protocol by `software.name`, or else by `upstream`, so we name Mastodon as our `upstream`.
 async fn nodeinfo(app: Shared) -> Answer {
     let totals = app.cache.totals().await?;
 

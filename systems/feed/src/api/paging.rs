@@ -47,7 +47,8 @@ impl<S: Send + Sync, const DEFAULT_LIMIT: u16> FromRequest<S> for Paging<DEFAULT
         let uri = request.uri().clone();
         let params = Params::from_request(request, state).await?;
 
-        // Both are lower bounds. `min_id` asks for the items just after it, and `since_id` for the newest ones.
+        // `min_id` and `since_id` are both lower bounds. `min_id` asks for the items just after it,
+        // while `since_id` asks for the newest items.
         let min_id = params.number("min_id")?;
         let window = Window {
             after: Cursor(min_id.max(params.number("since_id")?).unwrap_or(0)),

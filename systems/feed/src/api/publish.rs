@@ -19,8 +19,9 @@ use crate::text;
 /// [`text::length`].
 pub(super) const MAX_CHARACTERS: usize = 500;
 
-/// The maximum size of the same text in bytes. We need this limit, too, because a URL or an emoji
-/// counts as a few characters however long it is.
+/// The maximum size of a post's text and content warning together, in bytes. [`MAX_CHARACTERS`] is
+/// not enough, because a URL counts as 23 characters and an emoji as one, however many bytes they
+/// have.
 const MAX_BYTES: usize = 16 << 10;
 
 pub(super) const MAX_MEDIA: usize = 4;

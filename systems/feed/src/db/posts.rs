@@ -149,8 +149,9 @@ pub(crate) async fn ancestors(db: &Db, post: PostId, limit: u16) -> Result<Vec<P
 
 /// Returns replies below a post, each with its parent, the oldest first.
 ///
-/// If there are more than `limit` replies, we pick them round robin by author from the first 5,000
-/// that the query finds, so that one author cannot fill a thread.
+/// If there are more than `limit` replies, we pick them round robin by author, so that one author's
+/// many replies do not crowd out the others. We only consider 5,000 replies, and the database
+/// chooses which, so an author who writes that many can still fill a thread.
 pub(crate) async fn descendants(
     db: &Db,
     post: PostId,
