@@ -13,8 +13,8 @@ const AVERAGE_CHUNK: usize = 4 << 20;
 /// of each transfer.
 pub(crate) const MAX_CHUNK: usize = 8_000_000;
 
-/// The maximum number of chunks in a file, which allows about 100 GB. A list of this many hashes
-/// still fits into the 2 MB limit for a JSON body.
+/// The maximum number of chunks in a file, which allows about 100 GB with chunks of average size. A
+/// list of this many hashes still fits into the 2 MB limit for a JSON body.
 const MAX_CHUNKS: usize = 25_000;
 
 /// Returns the size of the first chunk. `bytes` is the rest of a file, or its next [`MAX_CHUNK`] bytes.

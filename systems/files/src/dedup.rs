@@ -135,9 +135,9 @@ async fn add(tx: &mut TreeTx, chunk: &Chunk) -> Result<bool> {
     Ok(db::chunks::insert(tx, chunk).await?)
 }
 
-/// Rejects uploads with 429 while the garbage collection is behind (backpressure). The collection
-/// normally keeps a user's released chunks within the size of the quota, and one purge can add as
-/// much again, so the limit is twice the quota.
+/// Fails with 429 if a user's released chunks exceed twice the quota, which means that the garbage
+/// collection has fallen behind (backpressure). The collection normally keeps them within the size
+/// of the quota, and one purge can add as much again.
 fn check_backlog(tx: &TreeTx) -> Result<()> {
     if tx.counters.retained / 2 > tx.policy.quota {
         return Err(problem::too_many("purged files that wait for their deletion", 1).into());

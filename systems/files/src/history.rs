@@ -13,8 +13,8 @@ use crate::subtrees::{self, MAX_ENTRIES};
 use crate::tree::Tree;
 use crate::{files, quota};
 
-/// The number of chunks above which a version is the last one that a purge's transaction deletes. A
-/// whole page of such versions could have millions of rows.
+/// The number of chunks above which a version counts as large. A purge deletes at most one large
+/// version per transaction, because a whole page of them could have millions of rows.
 const MANY_CHUNKS: usize = 250;
 
 /// Restores a path, given a version from its history, and returns its entry.

@@ -17,8 +17,8 @@
 //! 10. `conflicts`: two edits give two files, and an edit wins against a deletion.
 //! 11. `preconditions`: the conditions of a request are evaluated in its transaction.
 //! 12. `locking`: WebDAV's locks are checked in that transaction, too.
-//! 13. `sharing`: a share link survives when an editor saves its file, but never shares a later
-//!     file at the same path.
+//! 13. `sharing`: a share link survives if its file is replaced within a minute, as when an editor
+//!     saves it. After that minute, a new file at the same path is not shared.
 //!
 //! `api` has the routes and WebDAV, and `db` has all SQL. Each request reaches the data through a `tree`.
 

@@ -8,7 +8,8 @@ use crate::ids::{Owner, Version};
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Counters {
     pub(crate) latest: Version,
-    /// The last deletion that was purged. A device that has not seen it must list its files again.
+    /// The version of the newest deletion record that was purged. A device that has not seen that
+    /// deletion must list its files again.
     pub(crate) floor: Version,
     /// The bytes that count toward the quota.
     pub(crate) used: u64,

@@ -79,7 +79,8 @@ async fn with_a_new_epoch_uploads_are_readable_and_reach_other_devices() {
 
     assert_eq!(upload_again(&node, &cursor).await, Outcome { is_readable: true, is_synced: true });
 
-    // In its new epoch, the database looks like a copy until it takes over the objects.
+    // With its new epoch, the database looks like a copy, so it is not allowed to delete objects
+    // until it takes them over.
     let ada = Device::of(slice::from_ref(&node), "ada").await;
     assert!(!may_delete_objects(&ada).await);
 

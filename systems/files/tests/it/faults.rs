@@ -46,7 +46,7 @@ async fn crashes_during_uploads_and_deletions_lose_nothing() {
 
     let writers = (0..3).map(async |writer| {
         for step in (0..).take_while(|_| !is_over.get()) {
-            // Every fourth file is kept, and gets unique content. The others share 40 contents,
+            // Every fourth file is kept, and gets unique content. The others share 30 contents,
             // which no kept file uses, so the garbage collection can delete them.
             let kept = step % 4 == 0;
             let seed = if kept { 1000 + 3 * step + writer } else { step % 40 };
