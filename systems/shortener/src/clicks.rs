@@ -69,8 +69,8 @@ impl Clicks {
         let tables = Tables { db: db.clone(), writer: getrandom::u64()?.cast_signed() };
         let queue = WriteBehind::builder()
             .merge(Tally::merge)
-            // The interval is a trade-off: a crash loses about this much time's clicks, and a
-            // popular link costs one write per interval.
+            // The interval is a trade-off. A crash normally loses the clicks of up to one interval,
+            // and a popular link costs one write per interval.
             .interval(Duration::from_millis(500))
             // Keep batches small, because with SQLite, all other writes have to wait for each
             // batch.

@@ -53,9 +53,9 @@ impl Link {
         self.expires_at.is_some_and(|end| end <= now)
     }
 
-    /// Returns whether `new` is allowed to take over this link's code. Only the team can do that,
-    /// and only after this link has expired, because even an expired link can still be printed on
-    /// posters.
+    /// Returns whether `new` is allowed to take over this link's code, which requires that this
+    /// link has expired. Anonymous clients are never allowed to, because an expired link can still
+    /// be printed on posters.
     pub(crate) fn yields_to(&self, new: &Self, now: i64) -> bool {
         self.has_expired_at(now) && new.by_team
     }

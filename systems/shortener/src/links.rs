@@ -122,8 +122,8 @@ impl Links {
         Ok(is_created.then_some(link))
     }
 
-    /// Replaces the link under `name` with the result of `change`, in one transaction. Both the
-    /// argument and the result of `change` are `None` if there is no link.
+    /// Replaces the link under `name` with the result of `change`, in one transaction. `change`
+    /// gets `None` if there is no such link, and can return `None` to delete it.
     ///
     /// Returns whether something has changed.
     pub(crate) async fn change(

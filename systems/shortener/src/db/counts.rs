@@ -19,7 +19,7 @@ pub(crate) struct Minute(pub(crate) i64);
 db::newtype!(Minute(i64));
 
 impl Minute {
-    /// A placeholder for all minutes that have been rolled up.
+    /// The pseudo minute under which the sum of a link's old (rolled-up) counts is stored.
     const LONG_AGO: Self = Self(0);
 
     pub(crate) fn at(millis: i64) -> Self {

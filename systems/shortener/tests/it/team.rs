@@ -7,7 +7,7 @@ use testing::{Data, Program, status, until};
 use crate::{PROGRAM, api, client, example, open, shorten, start};
 
 #[tokio::test]
-async fn with_private_strangers_can_follow_links_but_not_create_them_or_see_clicks() {
+async fn a_private_service_redirects_strangers_but_refuses_their_links_and_statistics() {
     // Allow only one link per hour. The team can still create two from the same address as the
     // stranger, because the limit does not apply to it.
     let options = ["--private", "--api-key", "secret", "--limit", "1/h"];

@@ -147,8 +147,9 @@ fn parse_length(length: &Value) -> Result<u32> {
 
 /// Returns a link to the same target that already has all the requested options.
 ///
-/// This never returns an anonymous client's link, because its creator may have set it to expire,
-/// and its code could later lead to another target.
+/// This never returns an anonymous client's link, because `Changes::apply` sets `by_team`, so the
+/// comparison below fails for it. The team must not rely on such a link, which its creator may have
+/// set to expire. Once it is deleted, anybody can claim its code for another target.
 async fn find_equivalent(
     caller: &Caller,
     new: &Link,

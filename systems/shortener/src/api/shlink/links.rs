@@ -114,8 +114,8 @@ pub(super) fn describe(caller: &Caller, CountedLink { link, clicks }: &CountedLi
     })
 }
 
-/// Returns Shlink's summary of a number of visits. `bots` is always 0, because we keep no separate
-/// count of bots.
+/// Returns Shlink's summary of a number of visits. `bots` is always 0, because visits by bots are
+/// not counted, except on a link with a click limit, where they count as ordinary visits.
 pub(super) fn summary(clicks: i64) -> Value {
     json!({ "total": clicks, "nonBots": clicks, "bots": 0 })
 }
