@@ -4,10 +4,11 @@ create table conversations(
     title text,
     owner text,
     last_seq bigint not null default 0,
-    -- Grows with each change of the members or their receipts.
+    -- Incremented whenever the members or their receipts change, which makes nodes reload them.
     members_version bigint not null default 0,
-    -- The last message that a round of push messages has covered, and the end of the pause after that round.
+    -- The last message that a round of push messages has covered.
     pushed_seq bigint not null default 0,
+    -- The time before which no further round of push messages is sent.
     push_paused_until bigint not null default 0
 );
 
@@ -20,13 +21,14 @@ create table members(
 );
 create index members_member on members(member, conversation);
 
--- The members who have left a group or were removed from it. They get their receipts back if they return.
+-- The users who have left a group or were removed from it. Their receipts are kept here, and are
+-- restored if they are added again.
 create table former_members(
     member text not null,
     conversation text not null,
     delivered bigint not null,
     read bigint not null,
-    -- Whether they have left by themselves, and have not allowed the owner to add them again.
+    -- 1 if the user left voluntarily, and has not yet allowed the owner to add them again.
     has_left bigint not null,
     primary key(member, conversation)
 );
@@ -60,6 +62,7 @@ create index attachments_owner on attachments(owner, id);
 -- The objects that a backup must contain.
 create view referenced_objects as select 'attachments/' || id as name from attachments;
 
--- One row. A node that finds that commits were lost gives it a new random name.
+-- A single row, whose name is part of the epoch. When a node finds that the database has lost
+-- commits, it stores a new random name, which makes all clients reload their history.
 create table failovers(name text not null);
 insert into failovers(name) values ('0');
