@@ -1,8 +1,9 @@
--- One row. Timelines contain only the posts after `horizon`.
+-- A single row. New posts are pulled instead of pushed if their author has at least `pull_from`
+-- followers. Posts with ids up to `horizon` are trimmed from the timelines.
 create table settings(pull_from bigint not null, horizon bigint not null);
 insert into settings values (10000, 0);
 
--- One row, from which all ids come.
+-- A single row with the last id that was handed out. All new ids come from this row.
 create table id_sequence(last_id bigint not null);
 insert into id_sequence values (0);
 
@@ -21,7 +22,8 @@ create index users_active on users(last_posted, id);
 create table follows(
     follower bigint not null,
     followed bigint not null,
-    -- Orders the lists, which have the newest first.
+    -- The sort key for the lists of followers and followed users, which show the newest follow
+    -- first.
     id bigint not null default 0,
     shows_boosts bigint not null default 1,
     primary key(follower, followed)
@@ -33,16 +35,17 @@ create table posts(
     id bigint primary key,
     author bigint not null,
     created bigint not null,
-    -- JSON, which never changes.
+    -- The text, attachments, and other parts of the post that never change, as JSON.
     content text not null,
     reply_to bigint,
     boost_of bigint,
-    -- 'pulled', or first 'pushing' and then 'pushed'. Readers pull all posts that are not 'pushed'.
+    -- How the post reaches followers. It is either 'pulled', or first 'pushing' and then 'pushed'.
+    -- Readers pull all posts that are not 'pushed'.
     delivery text not null,
     likes bigint not null default 0,
     boosts bigint not null default 0,
     replies bigint not null default 0,
-    -- The reactions, as a weight of `Decay`.
+    -- The sum of the post's reactions for the ranking, stored as a `DecayedWeight`.
     weight bigint,
     has_media bigint not null default 0
 );
@@ -56,7 +59,7 @@ create index posts_media on posts(id) where has_media = 1;
 
 create table hashtags(tag text not null, post bigint not null, primary key(tag, post));
 
--- The boosts of a deleted post are hidden until a job has deleted them.
+-- All posts except the boosts of deleted posts, which stay in `posts` until a job deletes them.
 create view visible as select * from posts
 where boost_of is null or (select 1 from posts original where original.id = posts.boost_of) = 1;
 
@@ -74,14 +77,15 @@ create table timelines(
 -- The deleted posts whose rows a job still has to remove from the timelines.
 create table retractions(author bigint not null, post bigint not null, primary key(author, post));
 
--- A reaction that is taken back keeps its row, so that repeating it does not raise the post again.
+-- A reaction that is undone keeps its row, so that repeating it does not add to the post's ranking
+-- weight again.
 create table reactions(
     sender bigint not null,
     post bigint not null,
     kind text not null,
     author bigint not null,
     active bigint not null,
-    -- Orders the lists, which have the newest first.
+    -- The sort key for the lists of likes and boosts, which show the newest reaction first.
     id bigint not null default 0,
     primary key(sender, post, kind)
 );
@@ -93,7 +97,7 @@ create table notifications(
     recipient bigint not null,
     kind text not null,
     sender bigint not null,
-    -- 0 for a new follower.
+    -- The post that the notification is about, or 0 for a new follower.
     post bigint not null,
     created bigint not null,
     primary key(recipient, id),
@@ -104,12 +108,12 @@ create table media(
     id bigint primary key,
     owner bigint not null,
     name text not null unique,
-    -- Null during the upload and during the deletion.
+    -- Null while the file is being uploaded, and after it has been discarded.
     content_type text,
     description text not null default '',
-    -- The bytes that count against the quota of the owner.
+    -- The bytes that count against the owner's quota.
     size bigint not null default 0,
-    -- Null if the file belongs to a post.
+    -- When the file is due for deletion, or null if a post uses it.
     expires bigint
 );
 create index media_expires on media(expires) where expires is not null;
