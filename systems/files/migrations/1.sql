@@ -1,19 +1,23 @@
 create table owners(
     owner text primary key,
-    -- The number of the last version.
+    -- The number of the owner's latest version.
     seq bigint not null default 0,
-    -- The number of the last deletion that was purged. Devices that have not seen it must list their files again.
+    -- The version of the newest deletion record that was purged. Devices that have not seen that
+    -- deletion must list their files again.
     floor bigint not null default 0,
-    -- The bytes of all chunks and properties, and a fee for each row.
+    -- The used quota in bytes. It covers chunks and properties, plus a fixed charge for each row.
     used bigint not null default 0,
-    -- What the released chunks would cost.
+    -- What the released chunks that still await deletion would cost if they counted toward the
+    -- quota.
     retained bigint not null default 0,
-    -- No lock lasts beyond the first time, and no link waits for its file beyond the second. Most writes skip both tables.
+    -- The times by which all of the owner's locks expire, and all suspended share links end. After
+    -- those times, writes need not check the `locks` and `shares` tables for them.
     locks_until bigint not null default 0,
     saves_until bigint not null default 0
 );
 
--- Each change of a path. This table is also the list of changes for devices.
+-- One row for each change to a path. This table is both the history and the change log from which
+-- devices sync.
 create table versions(
     owner text not null,
     seq bigint not null,
@@ -22,10 +26,12 @@ create table versions(
     -- The hash of the list of chunks. Empty unless this is a file.
     content text not null,
     size bigint not null,
-    -- The time that the device has named, and the time of the change.
+    -- The modification time that the client has supplied.
     modified bigint not null,
+    -- When the server stored the change.
     at bigint not null,
-    -- For a deletion: the last version before it, which is the same for everything that was deleted together.
+    -- For a deletion, the last version before it. Everything that was deleted together has the same
+    -- value, so that it can be restored together.
     as_of bigint not null default 0,
     primary key(owner, seq)
 );
@@ -43,17 +49,18 @@ create table files(
     modified bigint not null,
     at bigint not null,
     parent text not null,
-    -- The properties of WebDAV as JSON.
+    -- The properties that WebDAV clients have set, as JSON.
     properties text not null default '[]',
     primary key(owner, path)
 );
 create index files_parent on files(owner, parent, path);
 
--- The chunks of each content. Copies and restored versions share these rows.
+-- The list of chunks that makes up each file content. Copies and restored versions share these
+-- rows.
 create table parts(
     owner text not null,
     content text not null,
-    -- The offset after the last byte of the chunk.
+    -- The offset in the file just after the chunk's last byte.
     stop bigint not null,
     chunk text not null,
     primary key(owner, content, stop)
@@ -66,20 +73,22 @@ create table chunks(
     size bigint not null,
     -- 1 if no version and no upload needs the chunk. It then costs no quota.
     is_released bigint not null default 0,
-    -- The time until which backups of the database need a released chunk.
+    -- The time until which a released chunk is kept, because database backups may refer to it.
     keep_until bigint not null default 0,
-    -- 1 if the content did not match the hash, so the next upload replaces it.
+    -- 1 if the content could not be read or did not match the hash. The next upload of the chunk
+    -- then replaces it.
     is_damaged bigint not null default 0,
-    -- The last epoch of the database in which the object was known to exist.
+    -- The last database epoch in which the chunk's object was known to exist.
     epoch text not null,
-    -- A chunk is either an object, or small enough to be in its row.
+    -- A large chunk is stored in the object store under the name `object`, and a small one in
+    -- `inline`.
     object text,
     inline bytea,
     primary key(owner, hash)
 );
 create index chunks_released on chunks(owner, keep_until) where is_released = 1;
 
--- The chunks that unfinished uploads rely on.
+-- Holds keep the chunks of unfinished uploads from being garbage collected.
 create table holds(
     owner text not null,
     hash text not null,
@@ -93,7 +102,7 @@ create index holds_due on holds(owner, expires);
 -- Objects that belong to no chunk, because they are being written or deleted.
 create table loose_objects(
     object text primary key,
-    -- 0 once the deletion has begun.
+    -- When the object is due for deletion, or 0 once its deletion has begun.
     delete_after bigint not null
 );
 create index loose_objects_due on loose_objects(delete_after);
@@ -102,7 +111,8 @@ create table shares(
     owner text not null,
     path text not null,
     token text not null unique,
-    -- Set while the path of a link has no file: the time at which the link ends unless a file returns.
+    -- Null for an active link. When the shared file is deleted or moved, the link is suspended, and
+    -- ends at this time unless a file returns to its path.
     ends bigint,
     primary key(owner, path)
 );
@@ -113,7 +123,7 @@ create table locks(
     path text not null,
     shared bigint not null,
     deep bigint not null,
-    -- The client's description of itself as XML.
+    -- The `owner` XML element with which the client has described itself.
     holder text not null,
     expires bigint not null,
     primary key(owner, token)

@@ -1,4 +1,5 @@
--- Makes PostgreSQL sort paths by their bytes, as SQLite does. A folder is then a range of an index.
+-- Make PostgreSQL sort paths by their bytes, as SQLite does, so that everything in a folder forms
+-- one contiguous range of an index.
 alter table files alter column path type text collate "C";
 alter table versions alter column path type text collate "C";
 alter table shares alter column path type text collate "C";
