@@ -1,11 +1,12 @@
 create table urls(
-    -- The code, or `code@domain` outside of the default domain.
+    -- The link's code, or `code@domain` if the link is not in the default domain.
     name text primary key,
     url text not null,
     created_at bigint not null,
     expires_at bigint,
     permanent bigint not null,
-    -- Clicks and tags belong to the id of a link, so a later link with the same code does not inherit them.
+    -- Clicks and tags refer to this id instead of the name, so that a later link with the same code
+    -- does not inherit them.
     id text not null,
     domain text not null default '',
     title text not null default '',
@@ -14,23 +15,25 @@ create table urls(
     forward_query bigint not null default 1,
     crawlable bigint not null default 0,
     by_team bigint not null default 1,
-    -- JSON.
+    -- The redirect rules as JSON.
     rules text not null default '[]'
 );
 create index urls_created_at on urls(created_at);
 create unique index urls_id on urls(id);
 create index urls_crawlable on urls(domain) where crawlable = 1;
--- For counting the links of anonymous clients, and for deleting those that have expired.
+-- These indexes are for counting anonymous links, and for finding those that have expired.
 create index urls_public on urls(by_team) where by_team = 0;
 create index urls_public_expiry on urls(expires_at) where by_team = 0 and expires_at is not null;
 
 create table tags(link text not null, tag text not null, primary key(link, tag));
 create index tags_tag on tags(tag);
 
--- The default domain has the name ''. `redirects` is JSON.
+-- The default domain's name is the empty string. `redirects` is JSON with the URLs to which the
+-- domain redirects visits that match no link.
 create table domains(name text primary key, redirects text not null);
 
--- One row for each click. `network` is the address without its last part.
+-- The details of individual clicks. `network` is the visitor's IP address, shortened to its first
+-- 24 bits (48 for IPv6).
 create table clicks(
     id bigint primary key,
     link text not null,
@@ -44,9 +47,10 @@ create table clicks(
 create index clicks_link on clicks(link, at);
 create index clicks_at on clicks(at);
 
--- The clicks of a link in a minute. Each process (`writer`) has its own rows, so nodes never wait for each other.
--- `last_write` identifies the last increment, so that its retry is not counted again.
--- Writer 0 is for increments that are never retried, and minute 0 has the sum of all old minutes.
+-- The number of clicks on a link in one minute. Each process (`writer`) has its own rows, so that
+-- nodes do not wait for each other's row locks. `last_write` is the id of the last increment, so
+-- that a retry is not counted twice. Writer 0 is shared, and is for increments that are never
+-- retried. Minute 0 holds the sum of all old minutes that have been rolled up.
 create table click_counts(
     link text not null,
     minute bigint not null,
@@ -57,8 +61,10 @@ create table click_counts(
 );
 create index click_counts_minute on click_counts(minute) where minute > 0;
 
--- The next number of each counter. A node reserves many numbers at once.
+-- The next unreserved number of the counter from which codes are made. A node reserves a whole
+-- range of numbers at once.
 create table ranges(name text primary key, next bigint not null);
 
--- Random values that all nodes share.
+-- The secret that shuffles the codes, which all nodes share. There is one row for each database
+-- epoch.
 create table secrets(name text primary key, value text not null);
