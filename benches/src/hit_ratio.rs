@@ -29,8 +29,8 @@ pub struct Trace {
 }
 
 impl Trace {
-    /// Reads a file. If its name ends in `.u64`, it contains little-endian numbers of 8 bytes; otherwise, one
-    /// key per line. Either can be compressed with gzip (`.gz`).
+    /// Reads a file. If its name ends in `.u64`, it contains little-endian numbers of 8 bytes;
+    /// otherwise, one key per line. Either can be compressed with gzip (`.gz`).
     ///
     /// # Errors
     ///
@@ -77,7 +77,8 @@ impl Trace {
         Ok(Self { name, keys, unique: numbers.len() as u64 })
     }
 
-    /// Reads the files in `directory` whose names end in `.u64.gz`, and skips those that cannot be read.
+    /// Reads the files in `directory` whose names end in `.u64.gz`, and skips those that cannot be
+    /// read.
     pub fn read_all(directory: &Path) -> Vec<Self> {
         let entries = std::fs::read_dir(directory).into_iter().flatten().flatten();
         let paths = entries.map(|entry| entry.path());
@@ -99,8 +100,8 @@ impl Trace {
 
     /// Returns the best possible share of hits in percent.
     ///
-    /// Source: Belady, "A study of replacement algorithms for a virtual-storage computer", 1966. The cache
-    /// knows the future and may refuse to keep a key. Complexity: O(n log n).
+    /// Source: Belady, "A study of replacement algorithms for a virtual-storage computer", 1966.
+    /// The cache knows the future and may refuse to keep a key. Complexity: O(n log n).
     pub fn best_hit_ratio(&self, capacity: u64) -> f64 {
         let never = self.keys.len();
         let mut next = vec![never; never];

@@ -1,5 +1,5 @@
-//! The keys of the benchmarks and the order in which they are requested. The same seed gives the same
-//! order to every contestant.
+//! The keys of the benchmarks and the order in which they are requested. The same seed gives the
+//! same order to every contestant.
 
 use alloc::sync::Arc;
 use std::path::PathBuf;
@@ -109,8 +109,8 @@ pub fn strings(count: usize) -> Arc<[String]> {
     numbers(count).iter().map(|number| format!("client:{number:016x}")).collect()
 }
 
-/// The generator of Steele, Lea, and Flood, "Fast splittable pseudorandom number generators" (2014). It
-/// returns every number once before it repeats.
+/// The generator of Steele, Lea, and Flood, "Fast splittable pseudorandom number generators"
+/// (2014). It returns every number once before it repeats.
 #[derive(Clone, Debug)]
 pub struct SplitMix(u64);
 

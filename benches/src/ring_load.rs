@@ -4,7 +4,8 @@ use std::collections::HashMap;
 
 use voussoir::hashring::Ring;
 
-/// Returns the share of the busiest node, divided by the average share. All nodes must have the same weight.
+/// Returns the share of the busiest node, divided by the average share. All nodes must have the
+/// same weight.
 pub fn peak(ring: &Ring) -> f64 {
     let mut counts = HashMap::new();
     for (range, node) in ring.ranges() {

@@ -1,6 +1,7 @@
 #![no_main]
 
-//! A client cannot change the address that trusted proxies append to `Forwarded` or `X-Forwarded-For`.
+//! A client cannot change the address that trusted proxies append to `Forwarded` or
+//! `X-Forwarded-For`.
 
 use std::net::{IpAddr, Ipv4Addr};
 

@@ -27,8 +27,8 @@ const TIMEOUT: HeaderName = HeaderName::from_static("x-timeout-ms");
 /// The behavior of a server.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum Condition {
-    /// Answers after 5 to 15 ms. The page `/slow` takes 300 ms, `/stuck` never answers, `/bug` fails, and `/stream`
-    /// sends a body for a minute.
+    /// Answers after 5 to 15 ms. The page `/slow` takes 300 ms, `/stuck` never answers, `/bug`
+    /// fails, and `/stream` sends a body for a minute.
     Well,
     Dead,
     Fails,

@@ -17,7 +17,8 @@ thread_local! {
     static LINES: RefCell<Option<Vec<(&'static str, String)>>> = const { RefCell::new(None) };
 }
 
-/// Runs `work`, and returns the events that it logs for `target` on this thread, such as `WARN cache="users"`.
+/// Runs `work`, and returns the events that it logs for `target` on this thread, such as
+/// `WARN cache="users"`.
 ///
 /// # Panics
 ///

@@ -1,4 +1,5 @@
-//! Sends a batch to an nginx whose rate limit the clients do not know, and prints the table of `docs/COMPARE.md`.
+//! Sends a batch to an nginx whose rate limit the clients do not know, and prints the table of
+//! `docs/COMPARE.md`.
 //!
 //! Each peer runs with the options that its documentation shows, and with as many attempts as
 //! `Policy::batch` makes.

@@ -4,8 +4,8 @@
 //! cargo run --release -p voussoir-benches-service
 //! ```
 //!
-//! The service limits requests by API key with two plans, looks up users through a cache, and asks a partner
-//! for prices with a timeout, retries, and a circuit breaker.
+//! The service limits requests by API key with two plans, looks up users through a cache, and asks
+//! a partner for prices with a timeout, retries, and a circuit breaker.
 //!
 //! The program starts each service as a separate process, sends requests to them in turn, and
 //! prints how many requests they answer per CPU second. Only the services' own CPU time counts. The

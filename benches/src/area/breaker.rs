@@ -1,5 +1,5 @@
-//! Circuit breakers, compared with `recloser` and `failsafe`; bulkheads, compared with the semaphore of
-//! `tokio`.
+//! Circuit breakers, compared with `recloser` and `failsafe`; bulkheads, compared with the
+//! semaphore of `tokio`.
 //!
 //! Each breaker protects a function that does nothing. It opens if many calls fail, and then stays
 //! open for an hour. Our breaker gets the same failure rate threshold as `recloser`. It also

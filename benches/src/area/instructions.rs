@@ -1,7 +1,7 @@
 //! The number of instructions in some of the timed cases, as counted by Valgrind's callgrind.
 //!
-//! Unlike times, these counts do not depend on what else the machine does. They include the loop around
-//! the operation, and the counting allocator of this program.
+//! Unlike times, these counts do not depend on what else the machine does. They include the loop
+//! around the operation, and the counting allocator of this program.
 
 use std::fs;
 

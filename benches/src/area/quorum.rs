@@ -1,5 +1,5 @@
-//! Vector clocks, compared with `crdts` and `vclock`; hybrid clocks, compared with `uhlc`; and parts that
-//! no other crate has.
+//! Vector clocks, compared with `crdts` and `vclock`; hybrid clocks, compared with `uhlc`; and
+//! parts that no other crate has.
 
 use core::hint::black_box;
 use core::time::Duration;

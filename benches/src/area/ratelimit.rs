@@ -3,8 +3,8 @@
 //! In each case, all limiters have the same limit. Usually, it is either so high that nothing is
 //! denied, or already used up.
 //!
-//! By default, governor hashes its keys with the standard library's hasher. In the rows "same hasher", it
-//! gets ahash, which voussoir uses.
+//! By default, governor hashes its keys with the standard library's hasher. In the rows "same
+//! hasher", it gets ahash, which voussoir uses.
 
 use alloc::sync::Arc;
 use core::hash::BuildHasher;

@@ -1,5 +1,5 @@
-//! Whole tasks of a service, each compared with the best combination of other crates. All crates use their
-//! default clocks and hashers.
+//! Whole tasks of a service, each compared with the best combination of other crates. All crates
+//! use their default clocks and hashers.
 
 pub(super) mod calls;
 mod lookup;

@@ -1,7 +1,8 @@
-//! The best ten completions, compared with `fst`, a sorted list, `pruning_radix_trie`, and `weighted_trie`.
+//! The best ten completions, compared with `fst`, a sorted list, `pruning_radix_trie`, and
+//! `weighted_trie`.
 //!
-//! The strings are those of `queries-large.tsv.zst` in the directory given with `--queries`, or synthetic.
-//! Every contestant returns owned strings, except where the row says otherwise.
+//! The strings are those of `queries-large.tsv.zst` in the directory given with `--queries`, or
+//! synthetic. Every contestant returns owned strings, except where the row says otherwise.
 
 use alloc::collections::BTreeMap;
 use core::hint::black_box;
@@ -380,7 +381,8 @@ fn typos(strings: &Arc<Strings>, errors: u8) -> Vec<Case> {
     cases
 }
 
-/// Returns the share of misspellings whose correction is in the dictionary but not among the best ten.
+/// Returns the share of misspellings whose correction is in the dictionary but not among the best
+/// ten.
 fn not_found(directory: Option<&PathBuf>, fuzzy: Fuzzy) -> f64 {
     let words = read(directory, "english-words-phrases.tsv.zst");
     let pairs = directory

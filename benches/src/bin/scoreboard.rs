@@ -20,7 +20,8 @@ struct Options {
     /// Run only the cases whose name contains this text
     #[arg(long, value_name = "TEXT", default_value = "")]
     case: String,
-    /// Run a few short rounds, without servers and the largest tables, to check that everything works
+    /// Run a few short rounds, without servers and the largest tables, to check that everything
+    /// works
     #[arg(long)]
     quick: bool,
     /// Like --quick, but also with tiny tables, whose figures mean nothing

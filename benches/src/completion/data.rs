@@ -38,8 +38,8 @@ pub fn read_text(path: &Path) -> io::Result<String> {
     Ok(text)
 }
 
-/// Generates `count` words, sorted by their bytes. Weights follow Zipf's law, and many are equal, as in
-/// recorded data.
+/// Generates `count` words, sorted by their bytes. Weights follow Zipf's law, and many are equal,
+/// as in recorded data.
 #[expect(clippy::cast_sign_loss, reason = "weights are not negative")]
 pub fn made_up(count: usize) -> Vec<Weighted> {
     const SYLLABLES: [&str; 32] = [

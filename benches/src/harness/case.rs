@@ -119,7 +119,8 @@ pub struct Timed {
 }
 
 impl Timed {
-    /// Creates a case that runs with one thread and with two, where every operation must answer "yes".
+    /// Creates a case that runs with one thread and with two, where every operation must answer
+    /// "yes".
     pub fn new(name: impl Into<String>, ours: Contestant, peers: Vec<Contestant>) -> Self {
         Self {
             name: name.into(),
@@ -189,8 +190,8 @@ pub struct Computed {
 }
 
 impl Computed {
-    /// Creates a case with one peer. `measure` runs once, and returns our figure and that of the peer, so
-    /// that it can measure both alternately.
+    /// Creates a case with one peer. `measure` runs once, and returns our figure and that of the
+    /// peer, so that it can measure both alternately.
     pub fn pair(
         name: impl Into<String>,
         unit: Unit,

@@ -4,8 +4,8 @@ use std::env::current_exe;
 use std::ffi::OsString;
 use std::process::Command;
 
-/// Runs this program with `arguments`, and returns what it prints. `wrapper` is a command that starts
-/// the program, or empty.
+/// Runs this program with `arguments`, and returns what it prints. `wrapper` is a command that
+/// starts the program, or empty.
 ///
 /// # Errors
 ///

@@ -1,9 +1,9 @@
 //! Times contestants in interleaved rounds.
 //!
-//! In every round, each contestant runs one short burst. Other load on the machine therefore affects all
-//! of them alike, and the median ignores the rounds that were disturbed. Because the position in memory
-//! can make a contestant twice as slow as an identical one, the scoreboard also rebuilds all of them
-//! several times.
+//! In every round, each contestant runs one short burst. Other load on the machine therefore
+//! affects all of them alike, and the median ignores the rounds that were disturbed. Because the
+//! position in memory can make a contestant twice as slow as an identical one, the scoreboard also
+//! rebuilds all of them several times.
 
 use core::hint::spin_loop;
 use core::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -98,8 +98,8 @@ impl<'a> Lane<'a> {
         self.measurement
     }
 
-    /// Finds the number of operations that fill a burst. Takes the fastest of three attempts, because an
-    /// interrupted one would make all bursts too short.
+    /// Finds the number of operations that fill a burst. Takes the fastest of three attempts,
+    /// because an interrupted one would make all bursts too short.
     #[expect(clippy::cast_sign_loss, reason = "rates and lengths are positive")]
     fn calibrate(&mut self) {
         loop {
@@ -188,15 +188,16 @@ impl<'a> Lane<'a> {
     }
 }
 
-/// Returns the time for which this thread has run. Time in which other processes use the CPU does not
-/// count.
+/// Returns the time for which this thread has run. Time in which other processes use the CPU does
+/// not count.
 #[expect(clippy::cast_sign_loss, reason = "the time is not negative")]
 pub fn cpu_time() -> Duration {
     let time = clock_gettime(ClockId::ThreadCPUTime);
     Duration::new(time.tv_sec as u64, time.tv_nsec as u32)
 }
 
-/// Runs two tasks alternately, and returns their CPU time in nanoseconds in the round with the median ratio.
+/// Runs two tasks alternately, and returns their CPU time in nanoseconds in the round with the
+/// median ratio.
 pub fn in_turns(rounds: usize, tasks: [&dyn Fn(); 2]) -> [f64; 2] {
     let round = |round: usize| {
         let mut times = [0.0; 2];

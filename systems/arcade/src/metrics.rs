@@ -1,4 +1,5 @@
-//! The request rate, the P99 latency, and the error budget of a system, computed from the gateway's counters.
+//! The request rate, the P99 latency, and the error budget of a system, computed from the gateway's
+//! counters.
 
 use std::collections::VecDeque;
 use std::time::Instant;

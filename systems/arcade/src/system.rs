@@ -180,8 +180,8 @@ impl System {
     }
 }
 
-/// Forwards each log line, prefixed with the name of its system. Returns the first fatal error that the process
-/// printed.
+/// Forwards each log line, prefixed with the name of its system. Returns the first fatal error that
+/// the process printed.
 async fn pass_on_log(name: &'static str, log: ChildStderr) -> Option<String> {
     let mut lines = BufReader::new(log).split(b'\n');
     let mut error = None;

@@ -1,4 +1,5 @@
-//! Single sign-on: the arcade asks a system for a ticket, which the browser exchanges for a session there.
+//! Single sign-on: the arcade asks a system for a ticket, which the browser exchanges for a session
+//! there.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;

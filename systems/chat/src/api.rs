@@ -1,5 +1,5 @@
-//! The HTTP API and the WebSocket. A handler validates its request, calls the domain logic or a query, and builds the
-//! response.
+//! The HTTP API and the WebSocket. A handler validates its request, calls the domain logic or a
+//! query, and builds the response.
 //!
 //! The shared server code applies a rate limit to each route, and gives each client a fair share.
 //! The routes here only declare their cost, where a small query costs 1.

@@ -24,7 +24,8 @@ use crate::error::{Result, unknown_attachment};
 use crate::ids::{AttachmentId, ConversationId, UserName, is_attachment};
 use crate::options::Options;
 
-/// The time after which an upload that no message refers to is deleted. Even the slowest upload takes less.
+/// The time after which an upload that no message refers to is deleted. Even the slowest upload
+/// takes less.
 const KEEP_UNSENT: Duration = Duration::from_hours(24);
 
 const LAYOUT: Layout = Layout {

@@ -1,4 +1,5 @@
-//! Errors are problem details (RFC 9457). A socket translates their status to the error codes of its protocol.
+//! Errors are problem details (RFC 9457). A socket translates their status to the error codes of
+//! its protocol.
 
 use common::Problem;
 use common::problem::{forbidden, invalid};

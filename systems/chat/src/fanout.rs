@@ -1,7 +1,8 @@
-//! Fan-out on read: a message is stored once, and each node tells the sockets of the members that there is more to read.
+//! Fan-out on read: a message is stored once, and each node tells the sockets of the members that
+//! there is more to read.
 //!
-//! A node keeps one snapshot of each conversation that its sockets follow. So a message to 500 members costs each node
-//! one query for the new sequence number, and not 500.
+//! A node keeps one snapshot of each conversation that its sockets follow. So a message to 500
+//! members costs each node one query for the new sequence number, and not 500.
 //!
 //! Snapshots are only ever updated from the database. A hint just says which conversation to check,
 //! and it may never arrive, because Redis can lose it, or a node can crash between its commit and
@@ -188,7 +189,8 @@ impl Fanout {
         Ok(())
     }
 
-    /// Finds the changes whose hint was lost or whose refresh failed, and drops the snapshots that nobody needs.
+    /// Finds the changes whose hint was lost or whose refresh failed, and drops the snapshots that
+    /// nobody needs.
     async fn poll(&self) -> Result<(), DbError> {
         let now = Instant::now();
         let mut known = Vec::new();

@@ -1,4 +1,5 @@
-//! The names of users, conversations, attachments, and messages. Input is validated when it is parsed into one of them.
+//! The names of users, conversations, attachments, and messages. Input is validated when it is
+//! parsed into one of them.
 
 use std::fmt;
 use std::sync::Arc;
@@ -134,8 +135,8 @@ pub(crate) fn is_attachment(input: &str) -> bool {
 }
 
 db::id!(
-    /// The sequence number of a message: 1, 2, 3, and so on within its conversation, without a gap. The protocol calls
-    /// it the offset.
+    /// The sequence number of a message: 1, 2, 3, and so on within its conversation, without a gap.
+    /// The protocol calls it the offset.
     pub(crate) Seq
 );
 

@@ -4,24 +4,28 @@
 //!
 //! 1. `publish`: one write gives the message the next sequence number of its conversation. A retry
 //!    gets the same number as the original.
-//! 2. `fanout`: each node reads the new number once, and wakes the sockets of the members (fan-out on read).
+//! 2. `fanout`: each node reads the new number once, and wakes the sockets of the members (fan-out
+//!    on read).
 //! 3. `subscription`: a socket has no queue, only the number of the last message that it has sent.
 //!    Recovering from a lost connection just means starting from an older number.
-//! 4. `window`: a socket pauses while too much is unconfirmed (backpressure). A pong confirms what came before its ping.
+//! 4. `window`: a socket pauses while too much is unconfirmed (backpressure). A pong confirms what
+//!    came before its ping.
 //! 5. `receipts`: the confirmations of a group share one write (write-behind).
-//! 6. `push`: members who have not confirmed the message get a push message, which may cover many messages.
+//! 6. `push`: members who have not confirmed the message get a push message, which may cover many
+//!    messages.
 //!
 //! Five more ideas surround these steps:
 //!
 //! 7. `membership`: who may be in a conversation, and what leaving it or blocking a user prevents.
 //! 8. `presence`: nodes tell each other who is connected, and clients ask for it.
-//! 9. `failover`: if the database loses commits, sequence numbers repeat, so a new epoch makes clients reload.
+//! 9. `failover`: if the database loses commits, sequence numbers repeat, so a new epoch makes
+//!    clients reload.
 //! 10. `rate_limit`: each kind of work has a limit, and exceeding a limit never makes a client
 //!     repeat even more of that work.
 //! 11. `attachments`: uploads count against a quota until their owner deletes them.
 //!
-//! `api` has the HTTP routes and the protocol of the WebSocket, and `db` has all SQL. To follow a command, start in
-//! `api/socket/session.rs`.
+//! `api` has the HTTP routes and the protocol of the WebSocket, and `db` has all SQL. To follow a
+//! command, start in `api/socket/session.rs`.
 
 #![forbid(unsafe_code)]
 
@@ -58,7 +62,8 @@ use common::{Error, Running, Server};
 use app::App;
 pub use options::Options;
 
-/// The timeout for flushing receipts at shutdown. If they are lost, apps merely get some messages again.
+/// The timeout for flushing receipts at shutdown. If they are lost, apps merely get some messages
+/// again.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Starts the service.

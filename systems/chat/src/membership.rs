@@ -58,8 +58,8 @@ impl Memberships {
         }
     }
 
-    /// Returns the memberships of a user among the conversations `ids`, with one query. An inbox is created on its
-    /// first use.
+    /// Returns the memberships of a user among the conversations `ids`, with one query. An inbox is
+    /// created on its first use.
     pub(crate) async fn among(
         &self,
         user: &UserName,
@@ -205,7 +205,8 @@ impl Memberships {
         Ok(tx.commit().await?)
     }
 
-    /// Creates a conversation unless it exists. With a title, it is a group that belongs to the actor.
+    /// Creates a conversation unless it exists. With a title, it is a group that belongs to the
+    /// actor.
     async fn create(
         &self,
         id: &ConversationId,

@@ -113,7 +113,8 @@ impl Presence {
         }
     }
 
-    /// Exchanges complete lists with the other nodes, because hints may have been lost in either direction.
+    /// Exchanges complete lists with the other nodes, because hints may have been lost in either
+    /// direction.
     pub(crate) fn synchronize(&self) {
         self.send(PresenceChange::Request);
         self.requested.notify_one();

@@ -1,11 +1,11 @@
 //! Stores a message exactly once, under the next sequence number of its conversation.
 //!
-//! The counter is a column of the conversation's row. Incrementing it locks that row until the commit, so messages
-//! become visible in the order of their numbers, on any number of nodes. A rollback gives the number back, so there is
-//! no gap.
+//! The counter is a column of the conversation's row. Incrementing it locks that row until the
+//! commit, so messages become visible in the order of their numbers, on any number of nodes. A
+//! rollback gives the number back, so there is no gap.
 //!
-//! A sender cannot know whether a message was stored if the reply is lost. So it sends the message again with the same
-//! `client_id` (an idempotency key), and gets the number of the original.
+//! A sender cannot know whether a message was stored if the reply is lost. So it sends the message
+//! again with the same `client_id` (an idempotency key), and gets the number of the original.
 
 use std::sync::Arc;
 

@@ -1,11 +1,12 @@
 //! Push messages for members who have not confirmed a message. We go by receipts instead of
 //! presence, because a phone that has lost its network still looks connected.
 //!
-//! One request for each message and member would turn 50 lines to a group of 500 into 25,000 requests, and all other
-//! users would wait behind them. So the fan-out has two stages, and each bounds the work:
+//! One request for each message and member would turn 50 lines to a group of 500 into 25,000
+//! requests, and all other users would wait behind them. So the fan-out has two stages, and each
+//! bounds the work:
 //!
-//! 1. A conversation has one pending [`Round`], which covers all of its new messages (coalescing). The more members a
-//!    round reaches, the longer the pause before the next one.
+//! 1. A conversation has one pending [`Round`], which covers all of its new messages (coalescing).
+//!    The more members a round reaches, the longer the pause before the next one.
 //! 2. A round enqueues one [`Push`] for each member who needs one. These jobs belong to the sender,
 //!    and the queue gives senders equal shares (fair queueing). A rate limit for each sender keeps
 //!    any backlog in our queue instead of passing it on to `notify`, which cannot tell our senders

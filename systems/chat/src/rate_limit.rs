@@ -1,4 +1,5 @@
-//! The rate limits and bulkheads of each user. They are keyed by user, so that more sockets give nobody a larger share.
+//! The rate limits and bulkheads of each user. They are keyed by user, so that more sockets give
+//! nobody a larger share.
 //!
 //! The penalty for exceeding a limit must not cause even more work. If we closed the socket
 //! whenever a token bucket was empty, the client would reconnect, repeat all of its subscriptions,
@@ -6,7 +7,8 @@
 //!
 //! * Subscriptions have their own, much larger limit. They are cheap, because all subscriptions in
 //!   a frame share a query.
-//! * A command beyond a limit gets a temporary error, and the client retries only that command, with its own backoff.
+//! * A command beyond a limit gets a temporary error, and the client retries only that command,
+//!   with its own backoff.
 //! * Even errors take CPU time, so if a user causes too many per second, we read from their sockets
 //!   more slowly (backpressure).
 //! * Only a socket that ignores 1,000 errors is closed. The next socket starts counting at 0, so
@@ -77,8 +79,9 @@ impl RateLimits {
         })
     }
 
-    /// Waits until a conversation has capacity for another write. In PostgreSQL, each write holds a connection while it
-    /// waits for the conversation's row, so the members of one busy group could take all connections.
+    /// Waits until a conversation has capacity for another write. In PostgreSQL, each write holds a
+    /// connection while it waits for the conversation's row, so the members of one busy group could
+    /// take all connections.
     pub(crate) async fn write_permit(&self, id: &ConversationId) -> Result<BulkheadPermit> {
         self.writers.for_key(id).acquire_async().await.map_err(|error| busy("writes", error))
     }

@@ -1,6 +1,6 @@
-//! The position of a socket in a conversation. It is a cursor and not a queue, so it cannot overflow, and it cannot
-//! skip or repeat a message. New messages, recovery after a lost connection, and the start of an app all move this
-//! cursor.
+//! The position of a socket in a conversation. It is a cursor and not a queue, so it cannot
+//! overflow, and it cannot skip or repeat a message. New messages, recovery after a lost
+//! connection, and the start of an app all move this cursor.
 
 use std::ops::RangeInclusive;
 

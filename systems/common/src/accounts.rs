@@ -46,8 +46,8 @@
 //! | `PATCH /accounts/{name}` | lets operators set `{"disabled"}`, which also revokes all tokens |
 //! | `DELETE /accounts/{name}/tokens` | lets operators revoke all tokens and cookies of an account |
 //!
-//! In the [arcade](crate::arcade), `POST /account/tickets` also gives the arcade a `{"ticket"}`, which
-//! `POST /account/session` accepts once, within 30 s.
+//! In the [arcade](crate::arcade), `POST /account/tickets` also gives the arcade a `{"ticket"}`,
+//! which `POST /account/session` accepts once, within 30 s.
 //!
 //! # Revocation
 //!

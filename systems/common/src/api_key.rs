@@ -10,7 +10,8 @@ use crate::{ClientInfo, Problem};
 /// with a wrong key, but is far too few to guess a key.
 const GUESSES_PER_MINUTE: u32 = 30;
 
-/// An API key, with brute-force protection: a node accepts 30 wrong keys per minute from each network.
+/// An API key, with brute-force protection: a node accepts 30 wrong keys per minute from each
+/// network.
 #[allow(missing_debug_implementations)]
 pub struct ApiKey {
     account: &'static str,

@@ -18,7 +18,8 @@ pub struct Arcade {
     pub ticket_token: Option<String>,
 }
 
-/// Makes this process a part of an arcade. Call it before the system starts. Only the first call has an effect.
+/// Makes this process a part of an arcade. Call it before the system starts. Only the first call
+/// has an effect.
 pub fn join(arcade: Arcade) {
     ARCADE.get_or_init(|| arcade);
 }

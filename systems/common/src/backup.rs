@@ -50,7 +50,8 @@ struct Report {
 }
 
 impl Source {
-    /// Copies the data to the new directory `target`, and returns what the backup contains and leaves out.
+    /// Copies the data to the new directory `target`, and returns what the backup contains and
+    /// leaves out.
     ///
     /// # Errors
     ///
@@ -100,7 +101,8 @@ impl Source {
         Ok(report)
     }
 
-    /// Copies the objects to the place where a start with `--data TARGET` finds them, and then the other files.
+    /// Copies the objects to the place where a start with `--data TARGET` finds them, and then the
+    /// other files.
     fn copy_files(
         &self,
         database: &Database,

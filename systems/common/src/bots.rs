@@ -8,7 +8,8 @@ use http::header::USER_AGENT;
 const NAMES: &str = "bot crawl spider preview facebookexternalhit whatsapp slack embedly headless \
                      curl/ wget/ python go-http-client";
 
-/// Returns whether a request says that it comes from a bot, or from a browser that prefetches a page.
+/// Returns whether a request says that it comes from a bot, or from a browser that prefetches a
+/// page.
 ///
 /// Clients can lie in both directions, so never base a limit or a permission on the result.
 pub fn is_automatic(headers: &HeaderMap) -> bool {

@@ -79,8 +79,9 @@ pub enum Event<T> {
 }
 
 impl<T: Hint> Broadcast<T> {
-    /// Creates a broadcast that reaches all nodes with the same `name`, or only this node if `redis` is `None`. Use a
-    /// name such as `inboxes:EPOCH`, so that installations can share a Redis server. Metrics show the part before the colon.
+    /// Creates a broadcast that reaches all nodes with the same `name`, or only this node if
+    /// `redis` is `None`. Use a name such as `inboxes:EPOCH`, so that installations can share a
+    /// Redis server. Metrics show the part before the colon.
     ///
     /// Accepts every URL that `voussoir::redis` does, and connects in the background.
     ///

@@ -94,7 +94,8 @@
 //!
 //! # Metrics
 //!
-//! `/metrics` has `db_up`, `db_nodes`, `db_errors_total` by `kind`, `db_round_trips_total`, and `db_wait_seconds`.
+//! `/metrics` has `db_up`, `db_nodes`, `db_errors_total` by `kind`, `db_round_trips_total`, and
+//! `db_wait_seconds`.
 
 mod batcher;
 mod connection;
@@ -147,7 +148,8 @@ use crate::{Error, disk};
 /// The default statement timeout.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The default size of the pool for PostgreSQL. Five nodes fit into the server's default limit of 100 connections.
+/// The default size of the pool for PostgreSQL. Five nodes fit into the server's default limit of
+/// 100 connections.
 pub(crate) const POOL_SIZE: u16 = 16;
 
 /// A database. Cloning is cheap.
@@ -186,8 +188,9 @@ struct Limits {
 }
 
 impl Db {
-    /// Opens a database, such as `sqlite:///directory/file.db?mode=rwc` or `postgres://user@host/name`, and runs the
-    /// missing steps (migrations) of the schemas. If a step fails, the database stays as it was.
+    /// Opens a database, such as `sqlite:///directory/file.db?mode=rwc` or
+    /// `postgres://user@host/name`, and runs the missing steps (migrations) of the schemas. If a
+    /// step fails, the database stays as it was.
     ///
     /// # Errors
     ///
@@ -197,8 +200,8 @@ impl Db {
         Self::open_with_pool_size(url, schemas, POOL_SIZE).await
     }
 
-    /// Like [`open`](Self::open), but with up to `size` pooled connections to PostgreSQL instead of 16. Half of them are
-    /// for writes. SQLite ignores the size.
+    /// Like [`open`](Self::open), but with up to `size` pooled connections to PostgreSQL instead
+    /// of 16. Half of them are for writes. SQLite ignores the size.
     ///
     /// # Errors
     ///
@@ -289,7 +292,8 @@ impl Db {
         Ok(self.query(sql).await?.changed)
     }
 
-    /// Runs two independent writes atomically. With PostgreSQL, that takes one round trip instead of four.
+    /// Runs two independent writes atomically. With PostgreSQL, that takes one round trip instead
+    /// of four.
     ///
     /// Neither write is allowed to read or change a row that the other one changes, because
     /// PostgreSQL runs them as one statement.
@@ -329,7 +333,8 @@ impl Db {
     ///
     /// # Errors
     ///
-    /// Returns an error if the database rejects the statement or is not available, or if a row is not a `T`.
+    /// Returns an error if the database rejects the statement or is not available, or if a row is
+    /// not a `T`.
     pub async fn all<T: FromRow>(&self, sql: Sql) -> Result<Vec<T>, DbError> {
         self.query(sql).await?.decode().collect()
     }
@@ -344,8 +349,9 @@ impl Db {
         Ok(Tx::new(self.dialect(), commands, self.start(work).await?))
     }
 
-    /// Returns the Unix time in milliseconds by the database's clock, like `now_ms()` in a statement. Use it to
-    /// decide what to delete, so that one node with a wrong clock cannot delete everyone's data.
+    /// Returns the Unix time in milliseconds by the database's clock, like `now_ms()` in a
+    /// statement. Use it to decide what to delete, so that one node with a wrong clock cannot
+    /// delete everyone's data.
     ///
     /// # Errors
     ///
@@ -354,8 +360,9 @@ impl Db {
         self.one(sql!("select now_ms()")).await
     }
 
-    /// Returns whether the database has passed the latest health check. A background task checks every second, on a
-    /// dedicated connection, so an overload does not count as an outage. SQLite is always up.
+    /// Returns whether the database has passed the latest health check. A background task checks
+    /// every second, on a dedicated connection, so an overload does not count as an outage. SQLite
+    /// is always up.
     pub fn is_up(&self) -> bool {
         self.shared.health.is_up()
     }
@@ -365,7 +372,8 @@ impl Db {
         self.shared.identity.lock().clone()
     }
 
-    /// Begins a new [epoch](Identity::epoch). Use it after a restore or a failover that has lost commits.
+    /// Begins a new [epoch](Identity::epoch). Use it after a restore or a failover that has lost
+    /// commits.
     ///
     /// # Errors
     ///
@@ -387,7 +395,8 @@ impl Db {
     ///
     /// # Errors
     ///
-    /// Returns an error if a conflicting node still runs after 8 s, or if the database is not available.
+    /// Returns an error if a conflicting node still runs after 8 s, or if the database is not
+    /// available.
     pub async fn join_nodes(&self, has_redis: bool) -> Result<(), Error> {
         let Shared { pool, health, closed, .. } = &*self.shared;
         nodes::join(pool, health, has_redis, closed).await

@@ -15,8 +15,8 @@ tokio::task_local! {
     static MAY_USE_RESERVE: bool;
 }
 
-/// Returns the bytes that an unprivileged process can still write to the file system of `path`. Outside of Unix, it
-/// returns `u64::MAX`.
+/// Returns the bytes that an unprivileged process can still write to the file system of `path`.
+/// Outside of Unix, it returns `u64::MAX`.
 ///
 /// # Errors
 ///
@@ -40,7 +40,8 @@ pub fn reserve_of(path: &Path) -> u64 {
     RESERVE
 }
 
-/// Lets the database writes of `work` use the [`RESERVE`]. Use it for sign-in, revocation, and deletion.
+/// Lets the database writes of `work` use the [`RESERVE`]. Use it for sign-in, revocation, and
+/// deletion.
 pub fn with_reserve<F: Future>(work: F) -> impl Future<Output = F::Output> {
     MAY_USE_RESERVE.scope(true, work)
 }

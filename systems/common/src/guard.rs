@@ -1,5 +1,5 @@
-//! Middleware for all routes of a router that rejects cross-site requests (CSRF) and unknown host names (DNS
-//! rebinding).
+//! Middleware for all routes of a router that rejects cross-site requests (CSRF) and unknown host
+//! names (DNS rebinding).
 
 use std::sync::Arc;
 
@@ -22,8 +22,9 @@ pub fn same_origin<S: Clone + Send + Sync + 'static>(routes: Routes<S>) -> Route
     }))
 }
 
-/// Like [`same_origin`], but also rejects all requests to an [unknown host](origin::has_known_host). Use it for
-/// pages that need no password because only operators can reach them. `names` is the system's option `--host`.
+/// Like [`same_origin`], but also rejects all requests to an [unknown
+/// host](origin::has_known_host). Use it for pages that need no password because only operators can
+/// reach them. `names` is the system's option `--host`.
 pub fn console<S: Clone + Send + Sync + 'static>(routes: Routes<S>, names: &[String]) -> Routes<S> {
     let names: Arc<[String]> = names.into();
     same_origin(routes).layer(map_request(move |request: Request| {

@@ -1,5 +1,5 @@
-//! Cache invalidation for a system that runs with or without Redis. The work is done by the library's
-//! `CacheInvalidator`.
+//! Cache invalidation for a system that runs with or without Redis. The work is done by the
+//! library's `CacheInvalidator`.
 
 #[cfg(feature = "redis")]
 mod metrics;
@@ -38,7 +38,8 @@ where
 {
     /// Connects `cache` to the caches of the same `name` on all nodes of the same database.
     ///
-    /// With a `max_staleness`, a node clears its cache whenever it has not reached Redis for that long.
+    /// With a `max_staleness`, a node clears its cache whenever it has not reached Redis for that
+    /// long.
     ///
     /// # Errors
     ///
@@ -68,7 +69,8 @@ where
         })
     }
 
-    /// Removes a key on this node immediately, and on the others in the background. Call it after the commit.
+    /// Removes a key on this node immediately, and on the others in the background. Call it after
+    /// the commit.
     pub fn remove(&self, key: &K) {
         #[cfg(feature = "redis")]
         if let Some(shared) = &self.shared {

@@ -1,7 +1,8 @@
 //! A job queue for work that must happen even if processes crash and other services fail.
 //!
-//! A job is a row that is added in the same transaction as the change that causes it (a *transactional outbox*), so
-//! neither exists without the other. This guest book stores each entry together with the job that sends it to somebody:
+//! A job is a row that is added in the same transaction as the change that causes it
+//! (a *transactional outbox*), so neither exists without the other. This guest book stores each
+//! entry together with the job that sends it to somebody:
 //!
 //! ```no_run
 //! use common::db::{Db, sql};
@@ -37,11 +38,14 @@
 //!
 //! # The lifecycle of a job
 //!
-//! 1. It is *scheduled* until it is due, and then *waiting*. [`NewJob`] sets its delay, owner, cost, key, and expiry.
-//! 2. A worker leases it. If more jobs wait than workers are free, their owners get equal shares of the total cost.
-//! 3. If the handler succeeds, the job is deleted. If it fails, the job is scheduled again: see [`JobError`].
-//! 4. After its last attempt, it is a *dead letter*, which an operator can [list](Jobs::dead_letters),
-//!    [retry](Jobs::retry_dead), or [delete](Jobs::delete_dead).
+//! 1. It is *scheduled* until it is due, and then *waiting*. [`NewJob`] sets its delay, owner,
+//!    cost, key, and expiry.
+//! 2. A worker leases it. If more jobs wait than workers are free, their owners get equal shares of
+//!    the total cost.
+//! 3. If the handler succeeds, the job is deleted. If it fails, the job is scheduled again: see
+//!    [`JobError`].
+//! 4. After its last attempt, it is a *dead letter*, which an operator can
+//!    [list](Jobs::dead_letters), [retry](Jobs::retry_dead), or [delete](Jobs::delete_dead).
 //!
 //! If a worker crashes, its leases expire and another worker takes over its jobs, so a job runs *at
 //! least once*. If the job's effect is a database write, call [`Attempt::finish`] in the same
@@ -129,8 +133,9 @@ impl Jobs {
 
     /// Runs the jobs of a type in the background, until the shutdown.
     ///
-    /// An attempt runs in a task of its own, as the [`Client`](crate::client::Client) that owns the job. It fails if the
-    /// handler returns an error, panics, or times out. It is canceled if another worker has taken over the job.
+    /// An attempt runs in a task of its own, as the [`Client`](crate::client::Client) that owns the
+    /// job. It fails if the handler returns an error, panics, or times out. It is canceled if
+    /// another worker has taken over the job.
     pub fn spawn<J, F>(
         &self,
         options: QueueOptions,

@@ -1,5 +1,5 @@
-//! Non-blocking logging. A dedicated thread writes the log, so that the system still serves requests if
-//! nobody reads the output.
+//! Non-blocking logging. A dedicated thread writes the log, so that the system still serves
+//! requests if nobody reads the output.
 
 use std::io::{IsTerminal, Write};
 use std::sync::{OnceLock, mpsc};

@@ -1,5 +1,5 @@
-//! The four golden signals (traffic, errors, latency, and saturation) of each route, and how well the
-//! system meets its objective.
+//! The four golden signals (traffic, errors, latency, and saturation) of each route, and how well
+//! the system meets its objective.
 
 use std::fmt;
 use std::sync::Arc;
@@ -66,7 +66,8 @@ impl Metrics {
         Self::with_registry(crate::process::registry(), system, objective)
     }
 
-    /// Like [`new`](Self::new), but adds the metrics to a [registry](crate::process::registry) that has other metrics.
+    /// Like [`new`](Self::new), but adds the metrics to a [registry](crate::process::registry) that
+    /// has other metrics.
     pub fn with_registry(mut registry: Registry, system: &str, objective: Objective) -> Self {
         let all = registry.sub_registry_with_prefix(system);
         let latency = Family::new_with_constructor((|| Histogram::new(BUCKETS)) as fn() -> _);
@@ -116,7 +117,8 @@ impl Metrics {
         output
     }
 
-    /// Returns the counters of rejected requests, for the [`Connections`](crate::server::Connections) of another port.
+    /// Returns the counters of rejected requests, for the
+    /// [`Connections`](crate::server::Connections) of another port.
     pub fn rejections(&self) -> &Rejections {
         &self.0.rejections
     }

@@ -22,14 +22,15 @@
 //!
 //! # Timeouts and disk space
 //!
-//! Each call has a timeout, and so does each chunk of a stream. After five timeouts or failed connections in a row, a
-//! circuit breaker makes calls fail fast. The metrics are `objects_up`, `objects_owned`, and `objects_calls_total`.
+//! Each call has a timeout, and so does each chunk of a stream. After five timeouts or failed
+//! connections in a row, a circuit breaker makes calls fail fast. The metrics are `objects_up`,
+//! `objects_owned`, and `objects_calls_total`.
 //!
 //! Each [client](crate::client) can make up to eight calls concurrently. Further calls wait for a
 //! turn, for at most the duration of the timeout.
 //!
-//! In a directory, a write fails if it would leave less than `--keep-free` on the disk. For a limit per account, see
-//! [`quota`](crate::quota).
+//! In a directory, a write fails if it would leave less than `--keep-free` on the disk. For a limit
+//! per account, see [`quota`](crate::quota).
 
 mod calls;
 mod directory;
@@ -69,7 +70,8 @@ use self::reserve::Reserve;
 
 type Result<T, E = ObjectError> = std::result::Result<T, E>;
 
-/// The smallest part of an upload that S3 accepts. With its 10,000 parts, an object has up to 52 GB.
+/// The smallest part of an upload that S3 accepts. With its 10,000 parts, an object has up to 52
+/// GB.
 const PART: usize = 5 << 20;
 
 /// The objects of a system. Cloning is cheap.
@@ -150,8 +152,8 @@ impl Objects {
     /// Like `put`, but for objects of any size. Buffers about 5 MiB at a time, and returns the
     /// object's size.
     ///
-    /// If the stream fails, nothing is stored, and its error is returned. The time that the stream takes does not count
-    /// toward the timeout.
+    /// If the stream fails, nothing is stored, and its error is returned. The time that the stream
+    /// takes does not count toward the timeout.
     pub async fn put_stream<E: From<ObjectError>>(
         &self,
         name: &str,
@@ -382,7 +384,8 @@ impl Objects {
     }
 }
 
-/// Splits a stream into parts of exactly [`PART`] bytes, because some S3 servers demand equal parts.
+/// Splits a stream into parts of exactly [`PART`] bytes, because some S3 servers demand equal
+/// parts.
 struct Parts<S> {
     content: S,
     rest: Bytes,

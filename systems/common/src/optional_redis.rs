@@ -19,8 +19,8 @@ impl OptionalRedis {
     ///
     /// # Errors
     ///
-    /// Returns an error if the URL, the certificate, the password, or the ACL is wrong, or if this program was built
-    /// without the `redis` feature.
+    /// Returns an error if the URL, the certificate, the password, or the ACL is wrong, or if this
+    /// program was built without the `redis` feature.
     #[cfg_attr(not(feature = "redis"), expect(clippy::unused_async))]
     pub async fn connect(url: Option<&str>) -> Result<Self, Error> {
         match url {

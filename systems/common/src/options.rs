@@ -55,8 +55,8 @@ impl Options {
     ///
     /// # Errors
     ///
-    /// Returns an error if the data directory cannot be created or is an incomplete backup, and the errors of
-    /// [`Db::open`].
+    /// Returns an error if the data directory cannot be created or is an incomplete backup, and the
+    /// errors of [`Db::open`].
     #[cfg(feature = "store")]
     pub async fn open_db(&self, name: &str, schemas: &[Schema]) -> Result<Db, Error> {
         if self.store.is_none() {

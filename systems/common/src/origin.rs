@@ -43,9 +43,11 @@ pub fn has_known_host(headers: &HeaderMap, names: &[String]) -> bool {
     })
 }
 
-/// Returns the origin that the client has used, such as `https://sho.rt`, or `None` if `Host` is invalid.
+/// Returns the origin that the client has used, such as `https://sho.rt`, or `None` if `Host` is
+/// invalid.
 ///
-/// The client chooses the value, so use it only in the response to this client. It needs no escaping in HTML.
+/// The client chooses the value, so use it only in the response to this client. It needs no
+/// escaping in HTML.
 pub fn own(headers: &HeaderMap) -> Option<String> {
     let is_safe = |c: char| c.is_ascii_alphanumeric() || "._-:[]".contains(c);
     let host = host(headers).filter(|host| host.as_str().chars().all(is_safe))?;

@@ -24,8 +24,8 @@ type Primitive = (&'static str, &'static str);
 
 /// A page. Cloning it is cheap, so a route can be `get(async || page)`.
 ///
-/// Its content security policy allows only its own scripts, by their hashes. So a script that an attacker injects does
-/// not run, and neither does an attribute such as `onclick`.
+/// Its content security policy allows only its own scripts, by their hashes. So a script that an
+/// attacker injects does not run, and neither does an attribute such as `onclick`.
 #[derive(Clone, Debug)]
 pub struct Page {
     html: Bytes,

@@ -127,7 +127,8 @@ pub fn forbidden(detail: &str) -> Problem {
     Problem::new(StatusCode::FORBIDDEN, "forbidden", detail)
 }
 
-/// Rejects a request above a limit. `what` is a plural, such as `uploads`, and `seconds` is the time to wait.
+/// Rejects a request above a limit. `what` is a plural, such as `uploads`, and `seconds` is the
+/// time to wait.
 pub fn too_many(what: &str, seconds: u64) -> Problem {
     let detail = format!("There were too many {what}. Try again in {seconds} s.");
     Problem::new(StatusCode::TOO_MANY_REQUESTS, "too-many", detail).with_retry_after(seconds)

@@ -135,8 +135,8 @@ impl Parser {
     }
 }
 
-/// Reads a line such as `$5`. Returns the number and the start of the next line, or `None` if the line is
-/// incomplete.
+/// Reads a line such as `$5`. Returns the number and the start of the next line, or `None` if the
+/// line is incomplete.
 fn header(input: &[u8], at: usize, kind: u8) -> Result<Option<(usize, usize)>, &'static str> {
     let rest = input.get(at..).unwrap_or_default();
     let Some(length) = rest.iter().take(MAX_HEADER).position(|byte| *byte == b'\n') else {

@@ -85,7 +85,8 @@ impl<S: Clone + Send + Sync + 'static> Routes<S> {
         self
     }
 
-    /// Sets the handler for all other paths. It has the default limits, and is listed with the path `*`.
+    /// Sets the handler for all other paths. It has the default limits, and is listed with the path
+    /// `*`.
     pub fn fallback<H: Handler<T, S>, T: 'static>(mut self, handler: H) -> Self {
         self.router = self.router.fallback(handler);
         self.table.add(table::FALLBACK, None, RouteLimits::default());

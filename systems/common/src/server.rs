@@ -25,8 +25,9 @@
 //!
 //! # Why not `BulkheadLayer` and `TimeoutLayer`?
 //!
-//! For short requests, use those layers, as `suggest/src/api/load_shedding.rs` does. This server uses
-//! [`Bulkhead`](voussoir::breaker::Bulkhead) directly, because it must also fit uploads, streams, and long writes:
+//! For short requests, use those layers, as `suggest/src/api/load_shedding.rs` does. This server
+//! uses [`Bulkhead`](voussoir::breaker::Bulkhead) directly, because it must also fit uploads,
+//! streams, and long writes:
 //!
 //! | The layers | This server | Why |
 //! |---|---|---|
@@ -87,8 +88,8 @@ type Need = (&'static str, Box<dyn Fn() -> bool + Send + Sync>);
 
 /// A builder for the HTTP server of a system.
 ///
-/// It adds `GET /readyz` (see [`needs`](Self::needs)), and `GET /.well-known/routes`, which lists all routes with their
-/// limits. Handlers can extract [`ClientInfo`] and `ConnectInfo<SocketAddr>`.
+/// It adds `GET /readyz` (see [`needs`](Self::needs)), and `GET /.well-known/routes`, which lists
+/// all routes with their limits. Handlers can extract [`ClientInfo`] and `ConnectInfo<SocketAddr>`.
 #[allow(missing_debug_implementations)]
 #[must_use]
 pub struct Server {
@@ -119,8 +120,8 @@ impl Server {
         }
     }
 
-    /// Measures all routes and counts rejections. Adds `/metrics` for Prometheus, and `/healthz`, which responds while
-    /// the process works.
+    /// Measures all routes and counts rejections. Adds `/metrics` for Prometheus, and `/healthz`,
+    /// which responds while the process works.
     pub fn metrics(self, metrics: &Metrics) -> Self {
         Self { metrics: Some(metrics.clone()), ..self.rejections(metrics.rejections()) }
     }
@@ -136,9 +137,9 @@ impl Server {
         Self { connections: Some(connections.clone()), ..self }
     }
 
-    /// Sets how the server responds to a request that its limits reject. No middleware of the system sees such a
-    /// request, so use this to add CORS headers, or to send the error format of another protocol. Keep the problem's
-    /// headers.
+    /// Sets how the server responds to a request that its limits reject. No middleware of the
+    /// system sees such a request, so use this to add CORS headers, or to send the error format of
+    /// another protocol. Keep the problem's headers.
     pub fn rejection_response(self, respond: fn(Problem) -> Response) -> Self {
         Self { rejection_response: respond, ..self }
     }

@@ -4,7 +4,8 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 /// Returns the milliseconds since 1970 by the clock of this node.
 ///
-/// To decide what to delete, use the clock of the database instead, because the clock of one node may be wrong.
+/// To decide what to delete, use the clock of the database instead, because the clock of one node
+/// may be wrong.
 pub fn now() -> i64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, millis)
 }

@@ -1,5 +1,5 @@
-//! Mastodon's API, and the page. A handler validates its request, calls the domain logic or a query, and builds the
-//! response.
+//! Mastodon's API, and the page. A handler validates its request, calls the domain logic or a
+//! query, and builds the response.
 //!
 //! The shared server code applies a rate limit to each route, and gives each client a fair share.
 //! The routes here only declare their cost, and the OAuth scope that they need.

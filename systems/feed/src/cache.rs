@@ -1,7 +1,7 @@
 //! Caches that turn the ids of a page into posts and users (hydration).
 //!
-//! Timelines hold only ids, so a like changes one row and not 20,000 copies. A page then needs about 40 rows, and each
-//! cache loads all of its misses with one query.
+//! Timelines hold only ids, so a like changes one row and not 20,000 copies. A page then needs
+//! about 40 rows, and each cache loads all of its misses with one query.
 //!
 //! We trust the caches for a post's content, but never for its existence. Every post in a response
 //! was found by a database query made by the same request. A deleted post therefore disappears from
@@ -153,7 +153,8 @@ fn loader_error(error: LoadError<FeedError>) -> FeedError {
 /// A transaction that, when it commits, invalidates every row that it has locked in the caches of
 /// all nodes. Callers therefore cannot forget an invalidation.
 ///
-/// To avoid deadlocks, lock users first, then posts from the newest to the oldest, and then [take an id](crate::ids).
+/// To avoid deadlocks, lock users first, then posts from the newest to the oldest, and then [take
+/// an id](crate::ids).
 pub(crate) struct Change {
     pub(crate) tx: Tx,
     cache: RowCache,

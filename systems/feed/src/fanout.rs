@@ -5,8 +5,8 @@
 //! | fan-out on write (push) | one row for each follower | one range of an index |
 //! | fan-out on read (pull) | one row | one more range for each author |
 //!
-//! Feeds are read far more often than posts are written, so most posts are pushed. But a celebrity's post would take
-//! millions of rows, so readers pull it.
+//! Feeds are read far more often than posts are written, so most posts are pushed. But a
+//! celebrity's post would take millions of rows, so readers pull it.
 //!
 //! The choice is stored with each post, not with its author. Nothing has to be moved when an author
 //! crosses the threshold, and pulling can serve as a safety valve under overload. Readers also pull
@@ -81,7 +81,8 @@ pub(crate) async fn undo(tx: &mut Tx, post: &Post) -> Result<(), DbError> {
     Ok(())
 }
 
-/// Adds the first job that removes the posts before the [horizon](crate::retention) from all timelines.
+/// Adds the first job that removes the posts before the [horizon](crate::retention) from all
+/// timelines.
 pub(crate) async fn start_trimming(tx: &mut Tx) -> Result<(), DbError> {
     jobs::enqueue(tx, &Task::Trim { after: START }).await
 }

@@ -1,9 +1,9 @@
 //! Ids that become visible in ascending order, and the pages that rely on that.
 //!
-//! A client polls for "everything after the newest id that I have seen" (`min_id`). If each node made its own ids, a
-//! slow transaction could commit id 7 after a client has seen id 8, and that client would never get id 7. So all ids
-//! come from one row, which a transaction keeps locked until it commits. This covers every list: posts, notifications,
-//! likes, and followers.
+//! A client polls for "everything after the newest id that I have seen" (`min_id`). If each node
+//! made its own ids, a slow transaction could commit id 7 after a client has seen id 8, and that
+//! client would never get id 7. So all ids come from one row, which a transaction keeps locked
+//! until it commits. This covers every list: posts, notifications, likes, and followers.
 //!
 //! The price is that these transactions run one at a time from when they take an id until they
 //! commit. In return, nodes need no worker ids, and can keep writing while Redis is down.
@@ -22,11 +22,13 @@ use crate::db;
 pub(crate) const LAYOUT: Layout = Layout::TWITTER;
 
 common::db::id!(
-    /// The position of an item in a list: the id of the post, like, or follow that has put it there.
+    /// The position of an item in a list: the id of the post, like, or follow that has put it
+    /// there.
     pub(crate) Cursor
 );
 
-/// A page of a list (keyset pagination). Its bounds are ids and not offsets, so new items do not shift it.
+/// A page of a list (keyset pagination). Its bounds are ids and not offsets, so new items do not
+/// shift it.
 ///
 /// A query returns the items newest first, or oldest first if `is_forward` is set.
 #[derive(Clone, Copy)]
@@ -67,7 +69,8 @@ pub(crate) struct Turn {
 }
 
 impl Turn {
-    /// Returns a new id. All other transactions that need one wait until `tx` ends, so do slow work before this call.
+    /// Returns a new id. All other transactions that need one wait until `tx` ends, so do slow work
+    /// before this call.
     pub(crate) async fn next_id(self, tx: &mut Tx) -> Result<i64, DbError> {
         let ids_per_millisecond = 1 << (LAYOUT.worker_bits() + LAYOUT.sequence_bits());
         db::settings::next_id(tx, LAYOUT.epoch().as_duration(), ids_per_millisecond).await

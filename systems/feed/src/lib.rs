@@ -3,17 +3,21 @@
 //! Its design has eight ideas, and each of them is one file:
 //!
 //! 1. `publish`: one transaction stores a post, its notifications, and the job that delivers it.
-//! 2. `fanout`: most posts are copied into the timelines of the followers (fan-out on write), but not a celebrity's.
-//! 3. `timeline`: a page merges the reader's timeline with the posts that were not copied (fan-out on read).
-//! 4. `ranking`: scores are pure functions, and a policy falls back to chronological order after a timeout.
-//! 5. `cache`: lists hold only ids, and caches turn them into rows (hydration). A transaction invalidates what it
-//!    locks.
-//! 6. `ids`: ids become visible in ascending order, so a client that polls with a cursor misses nothing.
+//! 2. `fanout`: most posts are copied into the timelines of the followers (fan-out on write), but
+//!    not a celebrity's.
+//! 3. `timeline`: a page merges the reader's timeline with the posts that were not copied (fan-out
+//!    on read).
+//! 4. `ranking`: scores are pure functions, and a policy falls back to chronological order after a
+//!    timeout.
+//! 5. `cache`: lists hold only ids, and caches turn them into rows (hydration). A transaction
+//!    invalidates what it locks.
+//! 6. `ids`: ids become visible in ascending order, so a client that polls with a cursor misses
+//!    nothing.
 //! 7. `rate_limit`: all nodes share one limit for the changes of each user.
 //! 8. `retention`: timelines keep two weeks, and files without a post are deleted.
 //!
-//! `api` has Mastodon's protocol, and `db` has all SQL. To follow a new post, start in `api/publish.rs`. To follow a
-//! page of the feed, start in `api/timelines.rs`.
+//! `api` has Mastodon's protocol, and `db` has all SQL. To follow a new post, start in
+//! `api/publish.rs`. To follow a page of the feed, start in `api/timelines.rs`.
 
 #![forbid(unsafe_code)]
 

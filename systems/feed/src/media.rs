@@ -110,7 +110,8 @@ impl MediaStore {
         tx.commit().await
     }
 
-    /// Hides a file and frees its part of the quota. [`delete_unused`](Self::delete_unused) deletes it later.
+    /// Hides a file and frees its part of the quota. [`delete_unused`](Self::delete_unused) deletes
+    /// it later.
     pub(crate) async fn discard(&self, tx: &mut Tx, id: MediaId) -> Result<(), DbError> {
         if let Some((owner, size @ 1..)) = db::media::discard(tx, id).await? {
             self.quota.release(tx, &owner.to_string(), size).await?;

@@ -1,7 +1,8 @@
 //! Adds and deletes posts.
 //!
-//! One transaction stores a post, its notifications, and the job for its fan-out (a transactional outbox). So the author
-//! waits for one commit, however many followers there are, and a crash cannot leave a post that is never delivered.
+//! One transaction stores a post, its notifications, and the job for its fan-out (a transactional
+//! outbox). So the author waits for one commit, however many followers there are, and a crash
+//! cannot leave a post that is never delivered.
 
 use common::db::Tx;
 use common::jobs::{self, Key};
@@ -105,7 +106,8 @@ async fn claim_key(
     }
 }
 
-/// Counts a reply or a boost as a reaction to its target, and notifies the users whom the post concerns.
+/// Counts a reply or a boost as a reaction to its target, and notifies the users whom the post
+/// concerns.
 async fn count_and_notify(tx: &mut Tx, post: &Post, target: Option<&Post>) -> Result<()> {
     let cursor = Cursor(post.id.0);
     let mut recipients: Vec<_> = post.content.mentions.iter().map(|&(user, _)| user).collect();

@@ -1,7 +1,8 @@
 //! Sorts a feed by age, reactions, relationship, kind of content, and diversity.
 //!
-//! A ranking is the part of a feed that is most likely to be slow or broken, and the feed is useful without it. So it
-//! runs behind a timeout and a bulkhead, and the caller falls back to chronological order (graceful degradation).
+//! A ranking is the part of a feed that is most likely to be slow or broken, and the feed is useful
+//! without it. So it runs behind a timeout and a bulkhead, and the caller falls back to
+//! chronological order (graceful degradation).
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -167,7 +168,8 @@ fn reactions(post: &Post, now: i64) -> f64 {
     decay().score(nanos(now), post.weight.unwrap_or_default()).min(at_most).ln_1p()
 }
 
-/// Returns a bonus for authors that the reader often reacts to, and for authors that follow the reader.
+/// Returns a bonus for authors that the reader often reacts to, and for authors that follow the
+/// reader.
 async fn closeness(app: &App, reader: UserId, authors: &[UserId]) -> Result<HashMap<UserId, f64>> {
     let mut bonus = HashMap::new();
     for (author, reactions) in db::reactions::favorite_authors(&app.db, reader).await? {

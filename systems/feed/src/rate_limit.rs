@@ -16,7 +16,8 @@ use voussoir::tower::{HeaderStyle, RateLimitLayer};
 
 use crate::user::UserId;
 
-/// Returns the middleware. An earlier middleware must put the [`UserId`] into the extensions of the request.
+/// Returns the middleware. An earlier middleware must put the [`UserId`] into the extensions of the
+/// request.
 #[cfg_attr(not(feature = "redis"), expect(unused_variables, clippy::unnecessary_wraps))]
 pub(crate) fn layer(limit: Limit, redis: &OptionalRedis, db: &Db) -> Result<RateLimitLayer, Error> {
     #[cfg(feature = "redis")]

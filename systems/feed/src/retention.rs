@@ -1,7 +1,8 @@
 //! Removes old rows from the timelines, and files that no post uses.
 //!
-//! Timelines multiply each post by its followers, so they would soon be most of the database. They keep only the posts
-//! after the *horizon*. Readers [pull](crate::timeline) older pages, so a feed is still complete after a long absence.
+//! Timelines multiply each post by its followers, so they would soon be most of the database. They
+//! keep only the posts after the *horizon*. Readers [pull](crate::timeline) older pages, so a feed
+//! is still complete after a long absence.
 
 use std::sync::Arc;
 use std::time::Duration;

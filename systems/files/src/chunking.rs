@@ -17,7 +17,8 @@ pub(crate) const MAX_CHUNK: usize = 8_000_000;
 /// list of this many hashes still fits into the 2 MB limit for a JSON body.
 const MAX_CHUNKS: usize = 25_000;
 
-/// Returns the size of the first chunk. `bytes` is the rest of a file, or its next [`MAX_CHUNK`] bytes.
+/// Returns the size of the first chunk. `bytes` is the rest of a file, or its next [`MAX_CHUNK`]
+/// bytes.
 pub(crate) fn first_chunk(bytes: &[u8]) -> usize {
     FastCDC::new(bytes, MIN_CHUNK, AVERAGE_CHUNK, MAX_CHUNK).cut(0, bytes.len()).1
 }

@@ -1,5 +1,5 @@
-//! Conflict resolution for two devices that change the same path. No content is lost: two edits give two files, and an
-//! edit wins against a deletion.
+//! Conflict resolution for two devices that change the same path. No content is lost: two edits
+//! give two files, and an edit wins against a deletion.
 
 use crate::db::{self, TreeTx};
 use crate::entry::{Entry, Kind};

@@ -1,4 +1,5 @@
-//! All SQL of the system, for SQLite and PostgreSQL alike. The tables are in the directory `migrations`.
+//! All SQL of the system, for SQLite and PostgreSQL alike. The tables are in the directory
+//! `migrations`.
 //!
 //! A function that takes a `Db` runs on its own, while one that takes a [`TreeTx`] is a step in its
 //! caller's transaction. `TreeTx` binds the `:owner` and `:now` parameters in each statement.

@@ -1,8 +1,9 @@
 //! Deduplication, which stores each of a user's chunks only once. Chunks are never shared between
 //! users, because finding that a chunk already exists would reveal what others store.
 //!
-//! A chunk is needed while a version uses it, or while an unfinished upload *holds* it. Otherwise it is *released*: it
-//! costs no quota, and waits for garbage collection. Until then, an upload can claim it again.
+//! A chunk is needed while a version uses it, or while an unfinished upload *holds* it. Otherwise
+//! it is *released*: it costs no quota, and waits for garbage collection. Until then, an upload can
+//! claim it again.
 
 use std::collections::HashMap;
 use std::slice;
@@ -174,7 +175,8 @@ pub(crate) async fn missing(tree: &Tree, mut hashes: Vec<Hash>) -> Result<Vec<Ha
     Ok(hashes)
 }
 
-/// Stores the list of an upload's chunks, which must all exist. The transaction must then add a version that uses it.
+/// Stores the list of an upload's chunks, which must all exist. The transaction must then add a
+/// version that uses it.
 pub(crate) async fn add_content(
     tx: &mut TreeTx,
     upload: &UploadId,

@@ -1,4 +1,5 @@
-//! Reads a range of a file. Only the chunks of that range are read, and each is checked against its hash.
+//! Reads a range of a file. Only the chunks of that range are read, and each is checked against its
+//! hash.
 
 use std::ops::Range;
 use std::vec::IntoIter;

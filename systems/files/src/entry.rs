@@ -65,7 +65,8 @@ impl Entry {
         whole_seconds(self.modified)
     }
 
-    /// Returns the value of `Last-Modified`, which must not be in the future (RFC 9110, section 8.8.2.1).
+    /// Returns the value of `Last-Modified`, which must not be in the future (RFC 9110, section
+    /// 8.8.2.1).
     pub(crate) fn last_modified(&self) -> SystemTime {
         whole_seconds(self.modified.min(self.at))
     }

@@ -2,11 +2,15 @@
 //!
 //! A stored file goes through seven steps, each of which has its own module:
 //!
-//! 1. `chunking`: content-defined chunking splits a file, so a small change produces few new chunks.
-//! 2. `upload`: the page splits a file itself. For a WebDAV client, the server splits it while it arrives.
+//! 1. `chunking`: content-defined chunking splits a file, so a small change produces few new
+//!    chunks.
+//! 2. `upload`: the page splits a file itself. For a WebDAV client, the server splits it while it
+//!    arrives.
 //! 3. `dedup`: each chunk is stored once, and an upload holds it until a version uses it.
-//! 4. `files`: one transaction makes the list of chunks the next version. `subtrees` copies, moves, and deletes such lists.
-//! 5. `sync`: a broadcast wakes the other devices, which ask for the changes after their cursor (long polling).
+//! 4. `files`: one transaction makes the list of chunks the next version. `subtrees` copies, moves,
+//!    and deletes such lists.
+//! 5. `sync`: a broadcast wakes the other devices, which ask for the changes after their cursor
+//!    (long polling).
 //! 6. `download`: only the chunks of a range are read, and each is checked against its hash.
 //! 7. `gc`: after the owner has purged the version, the garbage collection deletes its chunks.
 //!
@@ -20,7 +24,8 @@
 //! 13. `sharing`: a share link survives if its file is replaced within a minute, as when an editor
 //!     saves it. After that minute, a new file at the same path is not shared.
 //!
-//! `api` has the routes and WebDAV, and `db` has all SQL. Each request reaches the data through a `tree`.
+//! `api` has the routes and WebDAV, and `db` has all SQL. Each request reaches the data through a
+//! `tree`.
 
 #![forbid(unsafe_code)]
 
@@ -76,7 +81,8 @@ const OBJECTIVE: Objective = Objective { target: 0.99, within: Duration::from_se
 ///
 /// # Errors
 ///
-/// Returns an error if an option is invalid, or if the address, the database, or the objects are not available.
+/// Returns an error if an option is invalid, or if the address, the database, or the objects are
+/// not available.
 pub async fn start(options: Options) -> Result<Running, Error> {
     let app = Arc::new(App::open(&options).await?);
 

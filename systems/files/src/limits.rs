@@ -1,4 +1,5 @@
-//! Bulkheads for what the limits of `common` do not cover: the memory of transfers, and concurrent writes to one tree.
+//! Bulkheads for what the limits of `common` do not cover: the memory of transfers, and concurrent
+//! writes to one tree.
 
 use std::time::Duration;
 

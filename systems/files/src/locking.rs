@@ -24,7 +24,8 @@ pub(crate) enum Access {
     Bind,
 }
 
-/// Fails unless the request has a token for each locked resource that it changes. One of several shared locks is enough.
+/// Fails unless the request has a token for each locked resource that it changes. One of several
+/// shared locks is enough.
 pub(crate) fn check(tx: &TreeTx, path: &FilePath, access: Access) -> Result<()> {
     let parent = path.parent();
     let mut resources = vec![path];

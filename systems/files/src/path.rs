@@ -110,7 +110,8 @@ impl fmt::Display for FilePath {
     }
 }
 
-/// Encodes a path or a name for a URL. The result needs no escaping in HTML, in XML, or in a header.
+/// Encodes a path or a name for a URL. The result needs no escaping in HTML, in XML, or in a
+/// header.
 pub(crate) fn encode(text: &str) -> String {
     utf8_percent_encode(text, ESCAPED).to_string()
 }

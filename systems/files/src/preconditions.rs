@@ -1,4 +1,5 @@
-//! Conditional requests: the headers of RFC 9110 (section 13), and the `If` header of RFC 4918 (section 10.4).
+//! Conditional requests: the headers of RFC 9110 (section 13), and the `If` header of RFC 4918
+//! (section 10.4).
 //!
 //! A write evaluates them in its transaction, so they still hold at the end of a slow upload.
 
@@ -54,7 +55,8 @@ type Applies = fn(&Lock, &FilePath) -> bool;
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Verdict {
     Proceed,
-    /// The client has the current version. For methods other than `GET` and `HEAD`, that is a failure.
+    /// The client has the current version. For methods other than `GET` and `HEAD`, that is a
+    /// failure.
     NotModified,
 }
 
@@ -65,7 +67,8 @@ impl Verdict {
 }
 
 impl Preconditions {
-    /// Evaluates the preconditions of a write to `target`, and submits their lock tokens to the transaction.
+    /// Evaluates the preconditions of a write to `target`, and submits their lock tokens to the
+    /// transaction.
     pub(crate) async fn check_write(&self, tx: &mut TreeTx, target: Option<&Entry>) -> Result<()> {
         if !self.lists.is_empty() {
             let entries = db::files::find_locked(tx, &self.resources()).await?;

@@ -61,7 +61,8 @@ pub(crate) fn check_disjoint(from: &FilePath, to: &FilePath) -> Result<()> {
     Ok(())
 }
 
-/// Copies or moves `source` to a [disjoint](check_disjoint) path, and replaces its [occupant](files::occupant).
+/// Copies or moves `source` to a [disjoint](check_disjoint) path, and replaces its
+/// [occupant](files::occupant).
 pub(crate) async fn transfer(
     tx: &mut TreeTx,
     transfer: Transfer,

@@ -1,4 +1,5 @@
-//! The files of one user. No route names an owner, so a request can reach only the tree of its account or of its link.
+//! The files of one user. No route names an owner, so a request can reach only the tree of its
+//! account or of its link.
 
 use std::sync::Arc;
 
@@ -34,8 +35,8 @@ impl Tree {
         Self { link: Some(link), ..Self::new(app, owner) }
     }
 
-    /// Returns whether the request has come through a link. Visitors cannot write, and see neither locks, nor properties,
-    /// nor the quota.
+    /// Returns whether the request has come through a link. Visitors cannot write, and see neither
+    /// locks, nor properties, nor the quota.
     pub(crate) fn is_visitor(&self) -> bool {
         self.link.is_some()
     }

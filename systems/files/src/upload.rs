@@ -102,7 +102,8 @@ impl NewFile<'_> {
         quota::check(&tx, self.size.unwrap_or(0).saturating_sub(shared))
     }
 
-    /// Checks the path, the preconditions, and the locks. Returns the file that the upload replaces.
+    /// Checks the path, the preconditions, and the locks. Returns the file that the upload
+    /// replaces.
     async fn check(&self, tx: &mut TreeTx) -> Result<Option<Entry>> {
         let old = files::occupant(tx, self.path).await?;
         self.preconditions.check_write(tx, old.as_ref()).await?;

@@ -7,11 +7,13 @@ use crate::db::chunks::Listed;
 use crate::options::Options;
 use crate::{db, download};
 
-/// Reads all chunks, and prints each version that has a damaged one. The next upload of a damaged chunk replaces it.
+/// Reads all chunks, and prints each version that has a damaged one. The next upload of a damaged
+/// chunk replaces it.
 ///
 /// # Errors
 ///
-/// Returns an error if a version is damaged or unreadable, or if the database is missing or not available.
+/// Returns an error if a version is damaged or unreadable, or if the database is missing or not
+/// available.
 pub async fn verify(options: &Options) -> Result<(), common::Error> {
     options.service.require_store("files").await?;
     let app = App::open(options).await?;

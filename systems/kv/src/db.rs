@@ -100,8 +100,8 @@ impl Store {
         self.queue.lock().keys
     }
 
-    /// Changes the record of a key. Returns the result of `change`, and the number of the batch that writes
-    /// the record, or 0 if it is on the disk already.
+    /// Changes the record of a key. Returns the result of `change`, and the number of the batch
+    /// that writes the record, or 0 if it is on the disk already.
     pub(crate) fn update<T>(
         &self,
         key: &Bytes,
@@ -189,8 +189,8 @@ impl Store {
         Ok(())
     }
 
-    /// Writes batches until the disk fails. Everything that arrives during an `fsync` and the pause after it is in the next
-    /// batch.
+    /// Writes batches until the disk fails. Everything that arrives during an `fsync` and the pause
+    /// after it is in the next batch.
     fn write_batches(&self) {
         let mut queue = self.queue.lock();
         let mut synced = Instant::now();

@@ -69,7 +69,8 @@ impl Links {
         self.0.write().retain(|node, _| nodes.contains(node));
     }
 
-    /// Returns `false` if the last heartbeat to a node has failed, or has reported a disk that is not usable.
+    /// Returns `false` if the last heartbeat to a node has failed, or has reported a disk that is
+    /// not usable.
     pub(crate) fn is_up(&self, node: &str) -> bool {
         self.0.read().get(node).is_none_or(|link| link.problem.is_none())
     }

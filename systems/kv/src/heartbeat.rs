@@ -1,5 +1,5 @@
-//! Heartbeats: each node pings every other one, on the connection that commands use. The responses show
-//! which links work, spread membership changes, and let the nodes compare their clocks.
+//! Heartbeats: each node pings every other one, on the connection that commands use. The responses
+//! show which links work, spread membership changes, and let the nodes compare their clocks.
 
 use std::collections::HashMap;
 use std::sync::Arc;

@@ -1,5 +1,5 @@
-//! Hinted handoff: a coordinator records the keys that a replica has missed, and sends them when it is
-//! back.
+//! Hinted handoff: a coordinator records the keys that a replica has missed, and sends them when it
+//! is back.
 
 use std::collections::HashSet;
 use std::time::Duration;

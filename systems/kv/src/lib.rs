@@ -3,18 +3,21 @@
 //! Its design has eight ideas:
 //!
 //! 1. `topology`: consistent hashing gives each key three replicas.
-//! 2. `read`, `write`: any node coordinates an operation on a quorum of them, with read repair. `replica` handles its
-//!    requests.
-//! 3. `record`, `time`: dotted version vectors detect concurrent writes, and a hybrid logical clock orders them.
-//! 4. `heartbeat`, `failure_detector`: each node detects failures by itself, including hung disks and clock skew.
+//! 2. `read`, `write`: any node coordinates an operation on a quorum of them, with read repair.
+//!    `replica` handles its requests.
+//! 3. `record`, `time`: dotted version vectors detect concurrent writes, and a hybrid logical clock
+//!    orders them.
+//! 4. `heartbeat`, `failure_detector`: each node detects failures by itself, including hung disks
+//!    and clock skew.
 //! 5. `hints`, `anti_entropy`: hinted handoff and Merkle trees make the replicas converge.
 //! 6. `membership`: recovering, joining, and leaving are the same procedure.
-//! 7. `sweep`: a tombstone is collected only when no node and no accepted backup can bring its key back.
+//! 7. `sweep`: a tombstone is collected only when no node and no accepted backup can bring its key
+//!    back.
 //! 8. `cluster`, `bootstrap`: a cluster has an id, which `peers` checks on every connection.
 //!
-//! `api` has the Redis protocol and the HTTP routes, and `db` has the disk. To follow a command, start in
-//! `api/connection.rs`. `server` starts a `node`, `admin` has the admin commands, and `launcher` starts five nodes
-//! and shows them on a page.
+//! `api` has the Redis protocol and the HTTP routes, and `db` has the disk. To follow a command,
+//! start in `api/connection.rs`. `server` starts a `node`, `admin` has the admin commands, and
+//! `launcher` starts five nodes and shows them on a page.
 
 #![forbid(unsafe_code)]
 

@@ -1,12 +1,14 @@
-//! Membership: recovering, joining, and leaving all work in the same way. After startup and after each membership
-//! change, a node runs anti-entropy with all others, and reports its progress in its heartbeats.
+//! Membership: recovering, joining, and leaving all work in the same way. After startup and after
+//! each membership change, a node runs anti-entropy with all others, and reports its progress in
+//! its heartbeats.
 //!
 //! A replica that has taken part in this anti-entropy rejects requests with older topologies. So if
 //! at most one node was left out, an older topology can no longer reach a quorum, and the node has
 //! seen all writes that were acknowledged under it.
 //!
-//! A forced removal takes the same steps, but nobody waits for the *abandoned* node. It stays on the ring until the
-//! surviving copies have reached their new replicas. Otherwise, two empty replicas could outvote the last survivor.
+//! A forced removal takes the same steps, but nobody waits for the *abandoned* node. It stays on
+//! the ring until the surviving copies have reached their new replicas. Otherwise, two empty
+//! replicas could outvote the last survivor.
 
 use common::Error;
 use tokio::time::sleep;
@@ -203,7 +205,8 @@ impl Node {
         Ok(waits)
     }
 
-    /// Returns whether a membership change may proceed without these nodes, none of which is abandoned.
+    /// Returns whether a membership change may proceed without these nodes, none of which is
+    /// abandoned.
     fn can_do_without(&self, topology: &Topology, nodes: &Reasons) -> bool {
         match topology.nodes.iter().filter(|node| topology.members.is_abandoned(node)).count() {
             // Each acknowledged write is on two nodes, so one node can be missing.

@@ -17,8 +17,8 @@ pub(crate) type Reasons = BTreeMap<NodeId, String>;
 /// A request to a node.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum Request {
-    /// A task, with the version of the sender's topology if the sender is a node. A replica with another
-    /// version responds with [`Response::Members`].
+    /// A task, with the version of the sender's topology if the sender is a node. A replica with
+    /// another version responds with [`Response::Members`].
     Replica(Option<u64>, Task),
     /// Asks a replica to coordinate a write. Answered with [`Response::Written`].
     Write(Bytes, Write, Consistency),
@@ -132,7 +132,8 @@ pub(crate) struct Status {
     /// The nodes that this node waits for before it can start, recover, or finish a membership
     /// change.
     pub(crate) waiting_for: Reasons,
-    /// The members that do not answer, have no usable disk, or whose address belongs to somebody else.
+    /// The members that do not answer, have no usable disk, or whose address belongs to somebody
+    /// else.
     pub(crate) down: Vec<NodeId>,
     pub(crate) down_because: Reasons,
     /// The members whose last heartbeat reported a full disk. They do not count toward the quorum

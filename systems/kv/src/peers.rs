@@ -104,8 +104,8 @@ impl Peers {
     ///
     /// # Errors
     ///
-    /// Returns [`Failure::Unavailable`] if the request was not sent, [`Failure::Indeterminate`] if there is no
-    /// response in time, or the error of the other node.
+    /// Returns [`Failure::Unavailable`] if the request was not sent, [`Failure::Indeterminate`] if
+    /// there is no response in time, or the error of the other node.
     pub(crate) async fn call(&self, to: &NodeId, request: Request) -> Outcome<Response> {
         use Task::{Forget, HandOver, Hashes, Range, Sweep};
 
@@ -256,8 +256,8 @@ async fn exchange(
     }
 }
 
-/// Serves the requests of another node until it closes the connection. While that node does not read, its
-/// requests wait (backpressure).
+/// Serves the requests of another node until it closes the connection. While that node does not
+/// read, its requests wait (backpressure).
 pub(crate) async fn serve<F: Future<Output = Outcome<Response>>>(
     mut stream: TcpStream,
     greeting: Greeting,

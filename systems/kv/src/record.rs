@@ -16,8 +16,8 @@ const DELETED: u64 = 1;
 /// time: 8 bytes   actor: 8 bytes   expires: 8 bytes   value
 /// ```
 ///
-/// `expires` is in milliseconds since 1970, or 0 for never. A deletion is a write of an expired value,
-/// so that both follow the same rules.
+/// `expires` is in milliseconds since 1970, or 0 for never. A deletion is a write of an expired
+/// value, so that both follow the same rules.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Item(Bytes);
 

@@ -38,7 +38,8 @@ impl Node {
         }
     }
 
-    /// Sends a task to a replica, which can be this node. Fails if `topology` turns out to be stale.
+    /// Sends a task to a replica, which can be this node. Fails if `topology` turns out to be
+    /// stale.
     pub(crate) async fn ask(
         &self,
         topology: &Topology,

@@ -107,13 +107,15 @@ async fn listen(address: &str) -> Result<TcpListener, String> {
     TcpListener::bind(address).await.map_err(|error| format!("cannot listen on {address}: {error}"))
 }
 
-fn accept(
+fn accept<F>(
     connections: Connections,
     listener: TcpListener,
     protocol: Protocol,
     shutdown: &Shutdown,
-    serve: impl Fn(TcpStream, SocketAddr) -> BoxFuture<'static, io::Result<()>> + Send + Sync + 'static,
-) {
+    serve: F,
+) where
+    F: Fn(TcpStream, SocketAddr) -> BoxFuture<'static, io::Result<()>> + Send + Sync + 'static,
+{
     let shutdown = shutdown.clone();
     tokio::spawn(async move {
         let serve = |stream: TcpStream, address| {

@@ -95,7 +95,8 @@ impl Node {
         Ok(())
     }
 
-    /// Removes the tombstones among `records` from all nodes, as soon as nothing can bring their keys back.
+    /// Removes the tombstones among `records` from all nodes, as soon as nothing can bring their
+    /// keys back.
     async fn remove_tombstones(&self, topology: &Topology, records: Records) -> Result<(), Error> {
         let mut old = Records::new();
         for (key, record) in records {

@@ -45,7 +45,8 @@ pub(crate) async fn join(
     tx.commit().await
 }
 
-/// Closes a digest and writes its text. Returns false if the user wants none of its messages anymore.
+/// Closes a digest and writes its text. Returns false if the user wants none of its messages
+/// anymore.
 pub(crate) async fn write(db: &Db, digest: &mut Delivery) -> Result<bool, DbError> {
     db.execute(db::digests::close(&digest.recipient, &digest.id)).await?;
 

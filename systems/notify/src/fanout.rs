@@ -1,9 +1,9 @@
 //! Design 1: an event fans out into one delivery for each channel.
 //!
-//! The templates are rendered immediately, so the sender gets an error for an unknown user, type, or field, and a later
-//! change of a template cannot break a queued message. Then one transaction stores the idempotency key, the deliveries,
-//! and their jobs (a *transactional outbox*). After the response, no crash can lose the event, and a retry cannot
-//! duplicate it.
+//! The templates are rendered immediately, so the sender gets an error for an unknown user, type,
+//! or field, and a later change of a template cannot break a queued message. Then one transaction
+//! stores the idempotency key, the deliveries, and their jobs (a *transactional outbox*). After the
+//! response, no crash can lose the event, and a retry cannot duplicate it.
 //!
 //! An in-app message needs no provider. It is delivered by being stored, so it gets no job.
 

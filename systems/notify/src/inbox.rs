@@ -1,11 +1,12 @@
 //! Design 10: in-app messages are numbered rows, and streams read them only after a change.
 //!
-//! A stream is a cursor into the table, so a reader misses nothing, and a slow reader needs no buffer. An idle stream
-//! costs no query. Two things wake it:
+//! A stream is a cursor into the table, so a reader misses nothing, and a slow reader needs no
+//! buffer. An idle stream costs no query. Two things wake it:
 //!
-//! * **A hint** after each commit, which reaches the other nodes through Redis. It is fast, but can be lost.
-//! * **A sweep** every second, which reads the latest message of all watched inboxes with one query. It is the
-//!   safety net.
+//! * **A hint** after each commit, which reaches the other nodes through Redis. It is fast, but can
+//!   be lost.
+//! * **A sweep** every second, which reads the latest message of all watched inboxes with one
+//!   query. It is the safety net.
 
 mod reader;
 

@@ -2,15 +2,18 @@
 //!
 //! Its design has eleven ideas, and each of them is one file:
 //!
-//! 1. `fanout`: an event becomes one delivery for each channel, stored together with its job (a transactional outbox).
+//! 1. `fanout`: an event becomes one delivery for each channel, stored together with its job (a
+//!    transactional outbox).
 //! 2. `dispatch`: channels and urgent messages have their own queues, and concurrent jobs share
 //!    their statements.
 //! 3. `shares`: neither one sender nor one recipient can monopolize a queue (fair queueing).
-//! 4. `plan`: what happens to a delivery is a pure function of the user's settings, right before each attempt.
+//! 4. `plan`: what happens to a delivery is a pure function of the user's settings, right before
+//!    each attempt.
 //! 5. `rate_limit`: a user gets only a few push messages per hour.
 //! 6. `digest`: messages that can wait are collected into one mail.
 //! 7. `quiet_hours`: messages are held while the user sleeps.
-//! 8. `failover`: a message goes to the first provider that works. Waiting for a provider uses no attempt.
+//! 8. `failover`: a message goes to the first provider that works. Waiting for a provider uses no
+//!    attempt.
 //! 9. `provider`: each provider is behind one `Policy`, which one recipient cannot trip.
 //! 10. `inbox`: in-app messages are numbered rows, and streams read them only after a change.
 //! 11. `retention`: old deliveries are deleted.
@@ -61,7 +64,8 @@ const OBJECTIVE: Objective = Objective { target: 0.999, within: Duration::from_m
 ///
 /// # Errors
 ///
-/// Returns an error if an option or a provider is invalid, or if the address or the database is not available.
+/// Returns an error if an option or a provider is invalid, or if the address or the database is not
+/// available.
 pub async fn start(options: Options) -> Result<Running, Error> {
     let mut registry = common::process::registry();
     let app = Arc::new(App::open(options, &mut registry).await?);

@@ -1,7 +1,7 @@
 //! Design 4: what happens to a delivery is a pure function of its situation.
 //!
-//! The decision is made right before each attempt, and not when the event arrives. So an opt-out, or the start of quiet
-//! hours, also stops the messages that are queued.
+//! The decision is made right before each attempt, and not when the event arrives. So an opt-out,
+//! or the start of quiet hours, also stops the messages that are queued.
 
 use crate::delivery::{Channel, Delivery, State};
 use crate::user::Mode;

@@ -32,7 +32,8 @@ pub(crate) struct QuietHours {
 }
 
 impl QuietHours {
-    /// Returns the end of the quiet hours, or `None` if `now` is not in them. Both are in milliseconds.
+    /// Returns the end of the quiet hours, or `None` if `now` is not in them. Both are in
+    /// milliseconds.
     fn end(&self, now: i64) -> Option<i64> {
         if !self.contains(now) {
             return None;

@@ -1,12 +1,14 @@
 //! Design 3: neither one sender nor one recipient can monopolize a queue.
 //!
-//! **Fair queueing.** The job queue gives the owners of its jobs equal shares of the workers. If senders were the
-//! owners, the backlog of one recipient would delay all other messages of its sender. If recipients were, a campaign to
-//! a million users would have a million shares. So the recipients of each sender are hashed into *lanes*, and the lanes
-//! own the jobs (stochastic fair queueing).
+//! **Fair queueing.** The job queue gives the owners of its jobs equal shares of the workers. If
+//! senders were the owners, the backlog of one recipient would delay all other messages of its
+//! sender. If recipients were, a campaign to a million users would have a million shares. So the
+//! recipients of each sender are hashed into *lanes*, and the lanes own the jobs (stochastic fair
+//! queueing).
 //!
-//! **Capacity.** A sender may have as many messages in a queue as the queue has free slots (dynamic thresholds,
-//! Choudhury and Hahne, 1998). So one sender gets half of the queue, two get a third each, and a newcomer finds space.
+//! **Capacity.** A sender may have as many messages in a queue as the queue has free slots (dynamic
+//! thresholds, Choudhury and Hahne, 1998). So one sender gets half of the queue, two get a third
+//! each, and a newcomer finds space.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -28,7 +30,8 @@ use crate::delivery::Channel;
 use crate::error::Result;
 use crate::user::UserName;
 
-/// The sender of digests, and of the messages that have waited for the end of quiet hours. No account has this name.
+/// The sender of digests, and of the messages that have waited for the end of quiet hours. No
+/// account has this name.
 pub(crate) const NOTIFY: &str = "";
 
 /// The number of lanes for each sender. With more lanes, fewer recipients share a lane, but a

@@ -1,8 +1,8 @@
 //! Design 5: counting is write-behind, so a redirect does not wait for the database.
 //!
-//! The clicks on a link are merged in memory, so a viral link causes two increments per second however many clicks it
-//! gets. The queue keeps them through an outage of the database. The price is that `kill -9` loses what is in the queue,
-//! which is normally the last half second.
+//! The clicks on a link are merged in memory, so a viral link causes two increments per second
+//! however many clicks it gets. The queue keeps them through an outage of the database. The price
+//! is that `kill -9` loses what is in the queue, which is normally the last half second.
 //!
 //! The exception is a link with a click limit. Its clicks are written before we respond, because
 //! the limit has to hold across all nodes.

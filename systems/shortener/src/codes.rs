@@ -15,7 +15,8 @@ use voussoir::idgen::{RangeAllocator, ShortCode};
 
 use crate::db;
 
-/// The length of a code, unless a client asks for another one. 62^7 codes last for 96 years at 100 million per day.
+/// The length of a code, unless a client asks for another one. 62^7 codes last for 96 years at 100
+/// million per day.
 pub(crate) const LENGTH: u32 = 7;
 
 pub(crate) struct Codes {

@@ -1,4 +1,5 @@
-//! All SQL of the system, for SQLite and PostgreSQL alike. The tables are in the directory `migrations`.
+//! All SQL of the system, for SQLite and PostgreSQL alike. The tables are in the directory
+//! `migrations`.
 //!
 //! A function that takes a `Db` runs on its own, while one that takes a `Tx` is a step in its
 //! caller's transaction.
@@ -19,7 +20,8 @@ pub(crate) const SCHEMA: Schema = Schema::new("shortener", &[include_str!("../mi
 
 type Result<T> = std::result::Result<T, DbError>;
 
-/// The filters that lists of links and of clicks share. Times are milliseconds since 1970, and both are inclusive.
+/// The filters that lists of links and of clicks share. Times are milliseconds since 1970, and both
+/// are inclusive.
 #[derive(Default)]
 pub(crate) struct Scope {
     pub(crate) since: Option<i64>,

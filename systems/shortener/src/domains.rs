@@ -1,4 +1,5 @@
-//! The domains of short URLs. There are few, and each request needs them, so each node has all of them in memory.
+//! The domains of short URLs. There are few, and each request needs them, so each node has all of
+//! them in memory.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -2,16 +2,18 @@
 //!
 //! Its design has seven ideas, and each of them is one file:
 //!
-//! 1. `codes`: a code is a number from a shared counter, in a secret order. Nodes reserve the numbers in ranges.
+//! 1. `codes`: a code is a number from a shared counter, in a secret order. Nodes reserve the
+//!    numbers in ranges.
 //! 2. `links`: a write returns when it is durable, and then invalidates the link on all nodes.
-//! 3. `cache`: redirects read through a cache, with stampede protection, negative caching, and stale-if-error.
+//! 3. `cache`: redirects read through a cache, with stampede protection, negative caching, and
+//!    stale-if-error.
 //! 4. `target`: where a link leads is a pure function of the link, its `rules`, and the `visit`.
 //! 5. `clicks`: counting is write-behind, so a redirect does not wait for the database.
 //! 6. `statistics`: all readers of a link's statistics share one query.
 //! 7. `retention`: nothing that anonymous clients send is stored without a bound.
 //!
-//! `api` has the HTTP routes, and `db` has all SQL. To follow a redirect, start in `api/redirect.rs`. To follow a new
-//! link, start in `api/shorten.rs`.
+//! `api` has the HTTP routes, and `db` has all SQL. To follow a redirect, start in
+//! `api/redirect.rs`. To follow a new link, start in `api/shorten.rs`.
 
 #![forbid(unsafe_code)]
 

@@ -107,8 +107,8 @@ impl LinkName {
     }
 }
 
-/// A host of short URLs, possibly with a port. The default domain is whichever address reaches the service, and has no
-/// name.
+/// A host of short URLs, possibly with a port. The default domain is whichever address reaches the
+/// service, and has no name.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Domain(pub(crate) String);
 

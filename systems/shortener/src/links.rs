@@ -40,7 +40,8 @@ impl Links {
         Self { db, codes, cache }
     }
 
-    /// Gives a link its id, and stores it. Unless it has an alias, it also gets a code of `length` characters.
+    /// Gives a link its id, and stores it. Unless it has an alias, it also gets a code of `length`
+    /// characters.
     ///
     /// Returns `None` if the alias is taken.
     pub(crate) async fn create(

@@ -27,7 +27,8 @@ impl Erasure {
         Self { db: db.clone(), secret: secret.clone(), min_users }
     }
 
-    /// Deletes the text and the searches of a phrase in all of its spellings. Returns whether anything was stored.
+    /// Deletes the text and the searches of a phrase in all of its spellings. Returns whether
+    /// anything was stored.
     pub(crate) async fn erase_phrase(&self, text: &str) -> Result<bool, DbError> {
         let mut is_found = false;
         let form = self.secret.block(text).form;
@@ -37,8 +38,8 @@ impl Erasure {
         Ok(is_found)
     }
 
-    /// Deletes the searches of a cookie or a network, and the text of the phrases that then have too few users. Returns
-    /// whether anything was stored.
+    /// Deletes the searches of a cookie or a network, and the text of the phrases that then have
+    /// too few users. Returns whether anything was stored.
     ///
     /// A user has a different pseudonym for each phrase, so that the database does not show which
     /// searches come from the same user. That also means that no index can find them, so this scans

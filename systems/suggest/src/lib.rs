@@ -2,9 +2,12 @@
 //!
 //! Its design has eight ideas, and each of them is one file:
 //!
-//! 1. `suggestions`: all suggestions come from a trie in memory, so a keystroke never waits for the database.
-//! 2. `searches`: the text of a search is stored only after enough users have searched for it (k-anonymity).
-//! 3. `secret`: until then, the database has only keyed hashes of the phrase and of its users (pseudonymization).
+//! 1. `suggestions`: all suggestions come from a trie in memory, so a keystroke never waits for the
+//!    database.
+//! 2. `searches`: the text of a search is stored only after enough users have searched for it
+//!    (k-anonymity).
+//! 3. `secret`: until then, the database has only keyed hashes of the phrase and of its users
+//!    (pseudonymization).
 //! 4. `index`: popularity decays exponentially, and a new index is built from scratch.
 //! 5. `refresh`: nodes share only the database, which they poll for new phrases and commands.
 //! 6. `blocklist`: a blocked phrase is stored as a hash, so the blocklist does not contain the text
@@ -12,8 +15,8 @@
 //! 7. `erasure`: a phrase or a user is deleted in small batches, while the service runs.
 //! 8. `retention`: everything that anonymous clients cause to be stored has a limit.
 //!
-//! `api` has the HTTP routes, and `db` has all SQL. To follow a keystroke, start in `api/complete.rs`. To follow a
-//! search, start in `api/search.rs`.
+//! `api` has the HTTP routes, and `db` has all SQL. To follow a keystroke, start in
+//! `api/complete.rs`. To follow a search, start in `api/search.rs`.
 
 #![forbid(unsafe_code)]
 

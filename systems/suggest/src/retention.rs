@@ -1,7 +1,7 @@
 //! Design 8: everything that anonymous clients cause to be stored has a limit.
 //!
-//! A search is a row of fixed size, and a phrase is kept only as long as one of its searches. So bounding the searches
-//! also bounds the phrases, on the disk and in the index.
+//! A search is a row of fixed size, and a phrase is kept only as long as one of its searches. So
+//! bounding the searches also bounds the phrases, on the disk and in the index.
 //!
 //! | Bound | Why |
 //! |---|---|
@@ -84,7 +84,8 @@ impl Retention {
         Ok(())
     }
 
-    /// Deletes at most `limit` searches that are not newer than `last`, and the phrases that then have none.
+    /// Deletes at most `limit` searches that are not newer than `last`, and the phrases that then
+    /// have none.
     async fn delete_oldest(&self, last: RowKey, mut limit: u64) -> Result<(), DbError> {
         while limit > 0 {
             let mut tx = db::searches::begin_deletion(&self.db).await?;

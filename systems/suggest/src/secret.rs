@@ -29,8 +29,8 @@ db::id!(
 );
 
 db::id!(
-    /// The hash of a user's cookie or address. It differs for each phrase, so the database does not show which searches
-    /// come from the same user.
+    /// The hash of a user's cookie or address. It differs for each phrase, so the database does not
+    /// show which searches come from the same user.
     pub(crate) Pseudonym
 );
 

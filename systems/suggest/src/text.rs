@@ -1,4 +1,5 @@
-//! Normalization: which searches may be published, how they are shown, and how they are compared with blocked phrases.
+//! Normalization: which searches may be published, how they are shown, and how they are compared
+//! with blocked phrases.
 
 use voussoir::trie::Fold;
 
@@ -12,7 +13,8 @@ pub(crate) const MAX_LEN: usize = 100;
 /// The number of digits at which a number could be a phone, card, or account number.
 const MANY_DIGITS: usize = 6;
 
-/// Returns a search as it would be suggested: in lower case, with single spaces, and without hidden characters.
+/// Returns a search as it would be suggested: in lower case, with single spaces, and without hidden
+/// characters.
 pub(crate) fn clean(text: &str) -> String {
     // Replace `İ` by hand, because `to_lowercase` would turn it into an `i` with an extra combining
     // dot.
@@ -31,7 +33,8 @@ pub(crate) fn is_publishable(text: &str) -> bool {
         && !has_long_number(&folded)
 }
 
-/// Returns whether a character is invisible, and so can carry a hidden message or reverse the text (U+202E).
+/// Returns whether a character is invisible, and so can carry a hidden message or reverse the text
+/// (U+202E).
 fn is_hidden(character: char) -> bool {
     // Keep the joiners and the variation selectors, because Persian, Indic scripts, and emoji are
     // displayed wrongly without them.
@@ -80,7 +83,8 @@ impl Form {
             if c.is_alphanumeric() || !has_words && !c.is_whitespace() {
                 letters.push(c);
             }
-            // Thai, Japanese, and Chinese have no spaces, so each of their characters may start a word.
+            // Thai, Japanese, and Chinese have no spaces, so each of their characters may start a
+            // word.
             if !c.is_alphanumeric() || matches!(c, '\u{e00}'..='\u{e7f}' | '\u{3040}'..='\u{9fff}')
             {
                 borders.extend([start, letters.len()]);

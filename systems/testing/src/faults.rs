@@ -11,7 +11,8 @@ use tempfile::TempDir;
 use crate::clients::require;
 use crate::program::{Data, Program};
 
-/// A clock that a test sets while a program runs. It uses libfaketime, and changes only the time of day.
+/// A clock that a test sets while a program runs. It uses libfaketime, and changes only the time of
+/// day.
 #[derive(Debug)]
 pub struct FakeClock {
     library: PathBuf,
@@ -19,8 +20,8 @@ pub struct FakeClock {
 }
 
 impl FakeClock {
-    /// Creates a clock with an offset, such as `+0`, `-30` for seconds, or `+365d`. Returns `None` if
-    /// libfaketime is missing.
+    /// Creates a clock with an offset, such as `+0`, `-30` for seconds, or `+365d`. Returns `None`
+    /// if libfaketime is missing.
     pub fn new(offset: &str) -> Option<Self> {
         let directories = fs::read_dir("/usr/lib").into_iter().flatten().flatten();
         let mut paths = directories.map(|entry| entry.path().join("faketime/libfaketimeMT.so.1"));
@@ -59,15 +60,16 @@ impl FakeClock {
     }
 }
 
-/// A disk of 64 MiB for the data directory of one program. Its content is lost when the process exits.
+/// A disk of 64 MiB for the data directory of one program. Its content is lost when the process
+/// exits.
 #[derive(Debug)]
 pub struct SmallDisk {
     filler: PathBuf,
 }
 
 impl SmallDisk {
-    /// Like [`Program::start`], but the data directory is on a new disk. Use it with [`Data::local`].
-    /// Returns `None` if the test cannot create a mount namespace.
+    /// Like [`Program::start`], but the data directory is on a new disk. Use it with
+    /// [`Data::local`]. Returns `None` if the test cannot create a mount namespace.
     pub fn start(path: &str, data: &Data, options: &[&str]) -> Option<(Program, Self)> {
         let tried = Command::new("unshare").args(["-Urm", "true"]).status();
         if !require(tried.is_ok_and(|status| status.success()), "`unshare -Urm` fails") {

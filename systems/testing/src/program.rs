@@ -228,9 +228,9 @@ impl Drop for Program {
 /// Returns a free address, and a socket that keeps the operating system from giving its port to
 /// anyone else.
 ///
-/// Without it, another test or an outgoing connection could take the port between a kill and a restart. The socket
-/// does not listen, so the program can bind the port, and connections are refused while the program is down. Only
-/// Linux lets two sockets share an address in this way.
+/// Without it, another test or an outgoing connection could take the port between a kill and a
+/// restart. The socket does not listen, so the program can bind the port, and connections are
+/// refused while the program is down. Only Linux lets two sockets share an address in this way.
 pub(crate) fn reserve_port() -> (SocketAddr, Option<TcpSocket>) {
     let socket = TcpSocket::new_v4().unwrap();
     socket.set_reuseaddr(true).unwrap();

@@ -1,4 +1,5 @@
-//! The HTTP API. A handler validates its request, calls the domain logic or a query, and builds the response.
+//! The HTTP API. A handler validates its request, calls the domain logic or a query, and builds the
+//! response.
 //!
 //! The server gives each route a rate limit and a fair share for each client. A route only has to
 //! declare its cost, where one small query costs 1.
@@ -43,7 +44,8 @@ pub(crate) fn routes(app: &Arc<App>) -> Routes {
         .route("/uploads/{id}", delete(tus::terminate).cost(HEAVY))
         .route_layer(from_fn(tus::check_version));
 
-    // The bandwidth is part of the path, so that it also applies to the relative URLs in a playlist.
+    // The bandwidth is part of the path, so that it also applies to the relative URLs in a
+    // playlist.
     let for_all_sites = Routes::new()
         .route("/videos/{id}/{attempt}/{file}", get(playback::send).transfer())
         .route("/kbit/{kbit}/videos/{id}/{attempt}/{file}", get(playback::send).transfer())

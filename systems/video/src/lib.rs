@@ -5,11 +5,12 @@
 //! 1. `upload`: the original is stored in parts, so that any node can resume after the last one.
 //! 2. `scheduling`: a probe estimates the cost of the video. The cost decides its queue, and is
 //!    charged to its owner.
-//! 3. `saga`: a worker transcodes, stores, publishes, and announces the video. `ffmpeg` does the work on the file.
+//! 3. `saga`: a worker transcodes, stores, publishes, and announces the video. `ffmpeg` does the
+//!    work on the file.
 //! 4. `cleanup`: a job deletes the original, or undoes the steps after a failure (compensation).
 //! 5. `search`: each node follows the published videos, and indexes their titles.
-//! 6. `edge`: viewers share one read of each segment (single flight), and cached segments outlast an outage of the
-//!    database.
+//! 6. `edge`: viewers share one read of each segment (single flight), and cached segments outlast
+//!    an outage of the database.
 //! 7. `throttle`: each viewer gets a limited bandwidth.
 //!
 //! Three more ideas surround these steps:
@@ -59,7 +60,8 @@ pub use options::Options;
 ///
 /// # Errors
 ///
-/// Returns an error if an option is invalid, or if the address, the database, or the objects are not available.
+/// Returns an error if an option is invalid, or if the address, the database, or the objects are
+/// not available.
 pub async fn start(options: Options) -> Result<Running, Error> {
     let app = Arc::new(App::open(options).await?);
     let welcome = app.accounts.set_up(&app.options.accounts).await?;

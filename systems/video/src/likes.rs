@@ -1,7 +1,8 @@
 //! Design 9: many likes share one update of their video's row (write-behind), so that they do not
 //! queue up for its lock.
 //!
-//! The like itself is stored immediately. The queue only holds the ids of videos, so a crash loses nothing.
+//! The like itself is stored immediately. The queue only holds the ids of videos, so a crash loses
+//! nothing.
 
 use std::time::Duration;
 

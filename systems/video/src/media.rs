@@ -17,7 +17,8 @@ pub(crate) struct Media {
     pub(crate) seconds: f64,
     /// The renditions, with the smallest first.
     pub(crate) renditions: Vec<Rendition>,
-    /// The language of each track, such as `eng`, or `und` if it is unknown. The default track comes first.
+    /// The language of each track, such as `eng`, or `und` if it is unknown. The default track
+    /// comes first.
     pub(crate) audio: Vec<String>,
     pub(crate) subtitles: Vec<String>,
     pub(crate) thumbnails: usize,

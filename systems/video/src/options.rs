@@ -33,7 +33,8 @@ pub struct Options {
     /// Size of the in-memory cache for segments
     #[arg(long, value_name = "SIZE", default_value = "256MB", value_parser = size)]
     pub cache: u64,
-    /// Number of long videos that this node transcodes concurrently. With 0, it transcodes nothing and needs no ffmpeg
+    /// Number of long videos that this node transcodes concurrently. With 0, it transcodes nothing
+    /// and needs no ffmpeg
     #[arg(long, value_name = "NUMBER", default_value_t = 1)]
     pub workers: u8,
     /// Number of short videos that this node transcodes concurrently, in addition to the long ones

@@ -1,4 +1,5 @@
-//! Design 3: a worker turns an original into a published video, in steps that `cleanup` can undo (a saga).
+//! Design 3: a worker turns an original into a published video, in steps that `cleanup` can undo (a
+//! saga).
 //!
 //! The first steps work in a local directory on one node. After a crash, the next worker therefore
 //! starts over with a new attempt, unless the video is already published. The original is kept

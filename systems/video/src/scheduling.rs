@@ -1,7 +1,8 @@
-//! Design 2: users share the workers by the estimated cost of their videos, and short videos never wait for long ones.
+//! Design 2: users share the workers by the estimated cost of their videos, and short videos never
+//! wait for long ones.
 //!
-//! The size of a file says nothing about its cost: three frames in 2 kB can last four hours. So each video passes
-//! through two queues:
+//! The size of a file says nothing about its cost: three frames in 2 kB can last four hours. So
+//! each video passes through two queues:
 //!
 //! | Queue | Work | Workers of a node |
 //! |---|---|---|
@@ -9,9 +10,10 @@
 //! | express | transcodes a cheap video, or a short clip | `--express-workers` |
 //! | bulk | transcodes any other video | `--workers` |
 //!
-//! A job is charged with that estimate, and the job queue gives users equal shares of the total cost (fair queueing).
-//! That alone would leave a clip waiting for hours, because a running job is never preempted (head-of-line blocking).
-//! So short videos have workers of their own, and a user gets only one worker of each queue.
+//! A job is charged with that estimate, and the job queue gives users equal shares of the total
+//! cost (fair queueing). That alone would leave a clip waiting for hours, because a running job is
+//! never preempted (head-of-line blocking). So short videos have workers of their own, and a user
+//! gets only one worker of each queue.
 //!
 //! The estimate can be wrong, for example if the frames grow after the first one, so each job has a
 //! time budget. A job that overruns it starts again in the bulk queue, and is charged the most that
@@ -41,7 +43,8 @@ const MAX_EXPRESS_COST: u32 = 120;
 const MAX_CLIP_SECONDS: f64 = 120.0;
 const MAX_CLIP_COST: u32 = 1200;
 
-/// A bulk job may take this many seconds for each CPU second of its estimate, since machines can be slow or busy.
+/// A bulk job may take this many seconds for each CPU second of its estimate, since machines can be
+/// slow or busy.
 const BULK_TOLERANCE: u32 = 8;
 
 /// An express job's time budget is `--time-limit` divided by this number. With the default limit,

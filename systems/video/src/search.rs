@@ -38,7 +38,8 @@ impl Search {
         Ok(Self { db: db.clone(), titles: Suggester::new(titles) })
     }
 
-    /// Returns the most liked videos whose titles contain all words. The last word may be incomplete.
+    /// Returns the most liked videos whose titles contain all words. The last word may be
+    /// incomplete.
     pub(crate) async fn find(&self, words: &str) -> Result<Vec<Video>, DbError> {
         let titles: Vec<_> =
             self.titles.reader().search(words).take(2 * PAGE).map(|hit| hit.display()).collect();

@@ -23,7 +23,8 @@ impl Throttle {
         Self { default, choices: CHOICES.map(Bandwidth::new) }
     }
 
-    /// Returns the limits of a download. A chosen bandwidth applies in addition to that of the node.
+    /// Returns the limits of a download. A chosen bandwidth applies in addition to that of the
+    /// node.
     pub(crate) fn limits(&self, viewer: &str, chosen: Option<u32>) -> Result<ViewerLimits> {
         let mut limits = Vec::new();
         if let Some(kbit) = chosen {

@@ -1,4 +1,5 @@
-//! Whole programs under load: the service of `benches/service`, and the gateway next to other proxies.
+//! Whole programs under load: the service of `benches/service`, and the gateway next to other
+//! proxies.
 //!
 //! Cargo builds each program when its row is measured. Each proxy has one worker, and gets requests
 //! over 64 connections. It is allowed to keep more than 64 upstream connections open, because it

@@ -101,7 +101,8 @@ fn balance() -> String {
 
 const KEYS: u32 = 1_000_000;
 
-/// Returns the share of keys that move to the eleventh node, and the share that moves between the others.
+/// Returns the share of keys that move to the eleventh node, and the share that moves between the
+/// others.
 fn shares<'a>(
     before: impl Fn(u64) -> Option<&'a str>,
     after: impl Fn(u64) -> Option<&'a str>,
@@ -121,8 +122,8 @@ fn shares<'a>(
     (f64::from(to_new) / f64::from(KEYS), f64::from(between) / f64::from(KEYS))
 }
 
-/// Draws a bar for each algorithm: filled for keys that move to the new node, and outlined for keys that
-/// move between the others.
+/// Draws a bar for each algorithm: filled for keys that move to the new node, and outlined for keys
+/// that move between the others.
 fn movement() -> String {
     const ROW: f64 = 26.0;
     const FILLED: &str = "fill-opacity=\"0.6\"";

@@ -114,7 +114,8 @@ fn five() -> String {
     picture.finish()
 }
 
-/// Returns requests at random times. `load` is their rate as a multiple of the limit of 100 per minute.
+/// Returns requests at random times. `load` is their rate as a multiple of the limit of 100 per
+/// minute.
 fn poisson(load: f64) -> Vec<Nanos> {
     let mut random = Random::seeded(7);
     let mut seconds = 0.0;

@@ -25,8 +25,8 @@ impl Member {
     }
 }
 
-/// A member's progress in a conversation. One number covers all earlier messages, so no message needs a row for each
-/// member.
+/// A member's progress in a conversation. One number covers all earlier messages, so no message
+/// needs a row for each member.
 #[derive(Clone, Copy, PartialEq, Eq, Serialize)]
 pub(crate) struct Receipt {
     pub(crate) delivered: Seq,
@@ -111,7 +111,8 @@ pub(crate) async fn names(tx: &mut Tx, id: &ConversationId) -> Result<Vec<UserNa
     tx.all(sql!("select member from members where conversation = :id", id)).await
 }
 
-/// Returns `user`, and the members who have written in the conversation and have not blocked `user`.
+/// Returns `user`, and the members who have written in the conversation and have not blocked
+/// `user`.
 pub(crate) async fn visible_to(
     db: &Db,
     id: &ConversationId,

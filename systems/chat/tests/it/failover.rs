@@ -1,4 +1,5 @@
-//! The database loses its last commits while the nodes run, as in a failover to a standby that was behind.
+//! The database loses its last commits while the nodes run, as in a failover to a standby that was
+//! behind.
 
 use std::time::Duration;
 

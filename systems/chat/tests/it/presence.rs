@@ -50,7 +50,8 @@ async fn a_user_is_online_until_the_last_socket_ends() {
     }
 }
 
-/// Sockets open and break in bursts on all nodes, and nodes restart. Afterward, each node must agree with a model.
+/// Sockets open and break in bursts on all nodes, and nodes restart. Afterward, each node must
+/// agree with a model.
 #[tokio::test]
 async fn all_nodes_agree_on_presence_after_any_changes() {
     let mut random = random();

@@ -1,4 +1,5 @@
-//! Brute-force protection: rate limits password guesses, without letting the attacker lock the owner out.
+//! Brute-force protection: rate limits password guesses, without letting the attacker lock the
+//! owner out.
 //!
 //! | Wrong passwords per minute and node | a stranger | a known network | a known browser |
 //! |---|---|---|---|
@@ -6,8 +7,8 @@
 //! | from one network | 60 | 60 | |
 //! | for one account | 100 | | |
 //!
-//! A network or a browser is known after it has signed in to the account. Browsers prove it with a device cookie, as
-//! OWASP describes in "Slow Down Online Guessing Attacks with Device Cookies".
+//! A network or a browser is known after it has signed in to the account. Browsers prove it with a
+//! device cookie, as OWASP describes in "Slow Down Online Guessing Attacks with Device Cookies".
 
 use std::time::Duration;
 

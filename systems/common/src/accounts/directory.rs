@@ -77,7 +77,8 @@ impl Accounts {
         Ok(Account { name: name.to_owned(), role, generation, proof: Proof::Password })
     }
 
-    /// Returns the role of an account, even of a disabled one, or `None` if the account does not exist.
+    /// Returns the role of an account, even of a disabled one, or `None` if the account does not
+    /// exist.
     ///
     /// # Errors
     ///

@@ -101,8 +101,8 @@ impl Accounts {
         Ok(account)
     }
 
-    /// Compares a password with a stored hash. Concurrent requests with the same password share one hash
-    /// (single flight).
+    /// Compares a password with a stored hash. Concurrent requests with the same password share one
+    /// hash (single flight).
     async fn verify(
         &self,
         guesser: Guesser,

@@ -76,7 +76,8 @@ impl Accounts {
         .await
     }
 
-    /// Replaces the password of an account, and revokes all of its tokens. Returns the account, newly authenticated.
+    /// Replaces the password of an account, and revokes all of its tokens. Returns the account,
+    /// newly authenticated.
     ///
     /// The current password is required, so that someone with a stolen token cannot take the
     /// account from its owner.
@@ -91,8 +92,8 @@ impl Accounts {
         self.set_password(&account, new).await
     }
 
-    /// Waits until the token or the password of a connection is no longer valid. Checks every 10 seconds, with one query
-    /// for up to 500 connections.
+    /// Waits until the token or the password of a connection is no longer valid. Checks every 10
+    /// seconds, with one query for up to 500 connections.
     ///
     /// While the database is not available, the connection stays open (it fails open).
     pub async fn revoked(&self, account: &Account) {

@@ -1,5 +1,5 @@
-//! Single sign-on from the [arcade](crate::arcade). The arcade asks for a ticket, and sends the browser to
-//! `/#ticket=…`. The page exchanges the ticket for an ordinary session.
+//! Single sign-on from the [arcade](crate::arcade). The arcade asks for a ticket, and sends the
+//! browser to `/#ticket=…`. The page exchanges the ticket for an ordinary session.
 
 use std::time::Duration;
 

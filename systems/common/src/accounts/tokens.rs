@@ -84,14 +84,16 @@ struct TokenRow {
 }
 db::from_row!(TokenRow { name, role, generation, purpose, expires, parent });
 
-// All of these methods fail if the database is not available, and with `Unauthorized` after a revocation.
+// All of these methods fail if the database is not available, and with `Unauthorized` after a
+// revocation.
 #[allow(clippy::missing_errors_doc)]
 impl Accounts {
     /// Returns a new token for an account. If the account was authenticated with a token or a
     /// session, the new token is *derived*: it is only valid as long as that parent is, and it
     /// cannot create further tokens.
     ///
-    /// An account keeps its newest 1,000 tokens of each kind: with and without a lifetime, derived and not.
+    /// An account keeps its newest 1,000 tokens of each kind: with and without a lifetime, derived
+    /// and not.
     pub async fn issue(
         &self,
         account: &Account,
@@ -121,8 +123,8 @@ impl Accounts {
         self.by_purpose(token, ACCESS).await
     }
 
-    /// Returns a new token for a third-party app. Only [`by_app_token`](Self::by_app_token) with the
-    /// same `scope` accepts it, so the app cannot create other tokens.
+    /// Returns a new token for a third-party app. Only [`by_app_token`](Self::by_app_token) with
+    /// the same `scope` accepts it, so the app cannot create other tokens.
     pub async fn issue_to_app(
         &self,
         account: &Account,
@@ -138,8 +140,8 @@ impl Accounts {
         Ok(Account { role: Role::User, proof: Proof::Derived(hash(token)), ..account })
     }
 
-    /// Returns a code that works once, for 10 minutes, and only for the same `purpose`, such as the id and
-    /// the redirect URI of an OAuth client.
+    /// Returns a code that works once, for 10 minutes, and only for the same `purpose`, such as the
+    /// id and the redirect URI of an OAuth client.
     pub async fn issue_code(
         &self,
         account: &Account,

@@ -14,8 +14,8 @@ const MAX_SIZE: usize = 500;
 
 type Call<I, O> = (I, oneshot::Sender<Result<O, DbError>>);
 
-/// Collects concurrent calls into batches, as a data loader does for reads, and a group commit for writes. Cloning is
-/// cheap.
+/// Collects concurrent calls into batches, as a data loader does for reads, and a group commit for
+/// writes. Cloning is cheap.
 ///
 /// Only one batch of up to 500 calls runs at a time, so there are fewer round trips per call as the
 /// load rises. Each batch waits 2 ms for more calls to arrive. The queue holds one more batch, and
@@ -29,7 +29,8 @@ type Call<I, O> = (I, oneshot::Sender<Result<O, DbError>>);
 ///     Batcher::new(move |ids: Vec<i64>| {
 ///         let db = db.clone();
 ///         async move {
-///             let select = sql!("select id, name from users where id in :ids", ids = db::list(&ids));
+///             let list = db::list(&ids);
+///             let select = sql!("select id, name from users where id in :list", list);
 ///             let names: HashMap<i64, String> = db.all(select).await?.into_iter().collect();
 ///             Ok(ids.iter().map(|id| names.get(id).cloned()).collect())
 ///         }
@@ -42,8 +43,8 @@ pub struct Batcher<I, O> {
 }
 
 impl<I: Send + 'static, O: Send + 'static> Batcher<I, O> {
-    /// Starts a task that passes each batch to `run`, which returns one output for each input, in the same order. The
-    /// task ends when all clones are dropped.
+    /// Starts a task that passes each batch to `run`, which returns one output for each input, in
+    /// the same order. The task ends when all clones are dropped.
     pub fn new<F>(run: impl Fn(Vec<I>) -> F + Send + 'static) -> Self
     where
         F: Future<Output = Result<Vec<O>, DbError>> + Send + 'static,
@@ -65,7 +66,8 @@ impl<I: Send + 'static, O: Send + 'static> Batcher<I, O> {
         Self { calls }
     }
 
-    /// Adds an input to the next batch, and returns its output. If you drop the future, the input may still be used.
+    /// Adds an input to the next batch, and returns its output. If you drop the future, the input
+    /// may still be used.
     ///
     /// # Errors
     ///

@@ -217,8 +217,8 @@ impl Connector {
             Options::Sqlite(options) => {
                 let mut connection = options.connect().await?;
 
-                // Without `secure_delete`, deleted rows stay readable in the file. Without the size limit, one large
-                // write would leave a large write-ahead log behind permanently.
+                // Without `secure_delete`, deleted rows stay readable in the file. Without the size
+                // limit, one large write would leave a large write-ahead log behind permanently.
                 let settings = "pragma synchronous = full; pragma secure_delete = on; \
                                 pragma journal_size_limit = 8388608";
                 connection.execute(settings).await?;

@@ -229,8 +229,8 @@ fn is_word(character: char) -> bool {
     character.is_alphanumeric() || character == '_'
 }
 
-/// Splits SQL into words, parameters, quoted strings, and punctuation. Each token has a flag that says whether
-/// whitespace or a comment precedes it.
+/// Splits SQL into words, parameters, quoted strings, and punctuation. Each token has a flag that
+/// says whether whitespace or a comment precedes it.
 pub(super) fn tokens(mut rest: &str) -> impl Iterator<Item = (bool, &str)> {
     std::iter::from_fn(move || {
         let before = rest.len();

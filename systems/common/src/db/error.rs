@@ -11,7 +11,8 @@ use crate::{Problem, problem};
 
 type Cause = Arc<dyn std::error::Error + Send + Sync>;
 
-/// The error of a statement or a transaction. Cloning is cheap, so a cache can give it to all waiters of a load.
+/// The error of a statement or a transaction. Cloning is cheap, so a cache can give it to all
+/// waiters of a load.
 #[derive(Clone, Debug, Error)]
 #[non_exhaustive]
 pub enum DbError {
@@ -40,7 +41,8 @@ pub enum DbError {
 }
 
 impl DbError {
-    /// Creates [`Invalid`](Self::Invalid), for example in an implementation of [`FromSql`](super::FromSql).
+    /// Creates [`Invalid`](Self::Invalid), for example in an implementation of
+    /// [`FromSql`](super::FromSql).
     pub fn invalid(cause: impl Into<crate::Error>) -> Self {
         Self::Invalid(cause.into().into())
     }
@@ -57,7 +59,8 @@ impl DbError {
         }
     }
 
-    /// Returns whether the database has rejected a value of the write, so that this write can never succeed.
+    /// Returns whether the database has rejected a value of the write, so that this write can never
+    /// succeed.
     ///
     /// This is false for other [`Invalid`](Self::Invalid) errors, such as a missing table or a
     /// wrong password, because the write can succeed once an operator has fixed the cause.

@@ -1,4 +1,5 @@
-//! The names that distinguish a database from others, from its restored backups, and from its copies.
+//! The names that distinguish a database from others, from its restored backups, and from its
+//! copies.
 
 use super::{Db, DbError, Schema, sql};
 
@@ -25,8 +26,9 @@ pub struct Identity {
     /// stores the epoch together with such a number can tell when the number is no longer
     /// meaningful.
     pub epoch: String,
-    /// Where the database is: the path of the SQLite file, or the ids of PostgreSQL's cluster and of the database in
-    /// it. It distinguishes a plain copy from the original, and stays the same after a failover to a physical standby.
+    /// Where the database is: the path of the SQLite file, or the ids of PostgreSQL's cluster and
+    /// of the database in it. It distinguishes a plain copy from the original, and stays the same
+    /// after a failover to a physical standby.
     pub place: String,
 }
 

@@ -13,7 +13,8 @@ use super::connection::{Connection, Connector};
 use super::work::{self, MAX_WAIT, Outcome, Work};
 use super::{DbError, Dialect, Limits, Output};
 
-/// A connection that has worked this recently is not pinged, so a busy node spends no round trips on pings.
+/// A connection that has worked this recently is not pinged, so a busy node spends no round trips
+/// on pings.
 const TRUSTED_FOR: Duration = Duration::from_millis(500);
 
 /// How long a connection can be idle before it is closed, which frees it for other nodes.

@@ -5,18 +5,20 @@ use super::{DbError, ToSql, Type, Value};
 
 /// Creates a statement with named parameters.
 ///
-/// As in `format!`, a parameter is `name = value`, or only `name` if a variable has that name. Values are borrowed. The
-/// text is a `&'static str`, which prevents SQL injection.
+/// As in `format!`, a parameter is `name = value`, or only `name` if a variable has that name.
+/// Values are borrowed. The text is a `&'static str`, which prevents SQL injection.
 ///
 /// ```
 /// # use common::db::sql;
 /// let author = "ada";
-/// let select = sql!("select id from posts where author = :author limit :limit", author, limit = 20);
+/// let select =
+///     sql!("select id from posts where author = :author limit :limit", author, limit = 20);
 /// ```
 ///
 /// # Portable SQL
 ///
-/// Write the SQL that both databases have in common. These forms are translated if they are in lowercase:
+/// Write the SQL that both databases have in common. These forms are translated if they are in
+/// lowercase:
 ///
 /// | Form | Meaning |
 /// |---|---|
@@ -66,7 +68,8 @@ impl Sql {
         Self { fragments: vec![Fragment { sqlite, postgres, parameters: Vec::new() }] }
     }
 
-    /// Sets the parameter `:name` of the last part. If the value is invalid, the statement fails when it runs.
+    /// Sets the parameter `:name` of the last part. If the value is invalid, the statement fails
+    /// when it runs.
     pub fn bind(mut self, name: &'static str, value: &(impl ToParameter + ?Sized)) -> Self {
         if let Some(fragment) = self.fragments.last_mut() {
             fragment.parameters.push((name, value.to_parameter()));
@@ -74,7 +77,8 @@ impl Sql {
         self
     }
 
-    /// Appends a space and another part, such as an optional condition. Each part has its own parameters.
+    /// Appends a space and another part, such as an optional condition. Each part has its own
+    /// parameters.
     ///
     /// ```
     /// # use common::db::sql;
@@ -88,7 +92,8 @@ impl Sql {
         self.fragments.extend(part.fragments);
     }
 
-    /// Joins two writes, so that they take one round trip. SQLite runs them as two statements, and needs a transaction.
+    /// Joins two writes, so that they take one round trip. SQLite runs them as two statements, and
+    /// needs a transaction.
     pub(super) fn both(first: Self, second: Self) -> Self {
         let mut both = Self::per_dialect("", "with first_write as (");
         both.push(first);

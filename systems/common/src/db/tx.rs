@@ -9,16 +9,17 @@ use tokio::sync::{mpsc, oneshot};
 use super::work::{Command, Outcome};
 use super::{DbError, Dialect, FromRow, Output, Sql, Statement, sql};
 
-/// A transaction, from [`Db::begin`](super::Db::begin). Dropping it rolls it back, so `?` works with any error type.
+/// A transaction, from [`Db::begin`](super::Db::begin). Dropping it rolls it back, so `?` works
+/// with any error type.
 ///
-/// If the database rejects a statement, the whole transaction is rolled back, and later calls return the same error.
-/// To handle an expected conflict, write `on conflict do nothing`.
+/// If the database rejects a statement, the whole transaction is rolled back, and later calls
+/// return the same error. To handle an expected conflict, write `on conflict do nothing`.
 ///
 /// Do not wait for anything else while you hold a transaction, and especially not for a write
 /// through the [`Db`](super::Db). With SQLite, all other writes wait for this transaction.
 ///
-/// SQLite runs one transaction at a time. PostgreSQL runs them concurrently (read committed), so lock what you check,
-/// with `for update` or [`lock`](Self::lock).
+/// SQLite runs one transaction at a time. PostgreSQL runs them concurrently (read committed), so
+/// lock what you check, with `for update` or [`lock`](Self::lock).
 #[must_use = "dropping a transaction rolls it back"]
 pub struct Tx {
     dialect: Dialect,
@@ -75,7 +76,8 @@ impl Tx {
     ///
     /// # Errors
     ///
-    /// Returns an error if the database rejects the statement or is not available, or if a row is not a `T`.
+    /// Returns an error if the database rejects the statement or is not available, or if a row is
+    /// not a `T`.
     pub async fn all<T: FromRow>(&mut self, sql: Sql) -> Result<Vec<T>, DbError> {
         self.query(sql).await?.decode().collect()
     }
@@ -94,8 +96,8 @@ impl Tx {
         Ok(())
     }
 
-    /// Runs `hook` after a successful commit, even if the caller has been canceled by then. Use it to invalidate a
-    /// cache or to wake a worker. It must not block.
+    /// Runs `hook` after a successful commit, even if the caller has been canceled by then. Use it
+    /// to invalidate a cache or to wake a worker. It must not block.
     pub fn after_commit(&mut self, hook: impl FnOnce() + Send + 'static) {
         self.commands.send(Command::AfterCommit(Box::new(hook))).ok();
     }

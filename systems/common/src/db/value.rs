@@ -90,8 +90,8 @@ pub struct Json<T>(pub T);
 
 /// Defines the id of a table as a newtype, so that ids of different tables cannot be mixed up.
 ///
-/// The id is a `struct Name(pub i64)`. It is `Copy`, ordered, and hashable, and it is a plain number in columns,
-/// strings, and JSON.
+/// The id is a `struct Name(pub i64)`. It is `Copy`, ordered, and hashable, and it is a plain
+/// number in columns, strings, and JSON.
 ///
 /// ```
 /// common::db::id!(

@@ -35,7 +35,8 @@ pub(super) struct Lease {
 }
 
 impl Attempt {
-    /// Returns the id of the job. It is the same in all attempts, so it can serve as an idempotency key.
+    /// Returns the id of the job. It is the same in all attempts, so it can serve as an idempotency
+    /// key.
     pub fn id(&self) -> &str {
         &self.0.id
     }
@@ -50,7 +51,8 @@ impl Attempt {
         self.0.is_last
     }
 
-    /// Deletes the job in the transaction that stores its effect, so that the effect happens exactly once.
+    /// Deletes the job in the transaction that stores its effect, so that the effect happens
+    /// exactly once.
     ///
     /// # Errors
     ///
@@ -133,7 +135,8 @@ impl JobError {
         Self(Cause::Permanent(describe(&error.into())))
     }
 
-    /// Runs the job again after `delay`, without using up an attempt. Use it for `Retry-After`, or an open breaker.
+    /// Runs the job again after `delay`, without using up an attempt. Use it for `Retry-After`, or
+    /// an open breaker.
     pub fn postpone(delay: Duration) -> Self {
         Self(Cause::Postponed(delay))
     }

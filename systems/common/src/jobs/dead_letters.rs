@@ -15,8 +15,8 @@ const CHUNK: usize = 1000;
 /// Dead letters expire after this many milliseconds.
 const RETENTION: i64 = 30 * 24 * 3600 * 1000;
 
-/// A job that has failed permanently. It does not count as waiting, and is deleted after 30 days, unless it is among
-/// the newest 1,000.
+/// A job that has failed permanently. It does not count as waiting, and is deleted after 30 days,
+/// unless it is among the newest 1,000.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct DeadLetter {
     /// The id of the job.
@@ -66,8 +66,8 @@ impl Dead<'_> {
 // These methods only fail if the database does, so they have no `# Errors` sections.
 #[allow(clippy::missing_errors_doc)]
 impl Jobs {
-    /// Returns up to 100 dead letters in the order in which they were enqueued. For the next page, pass the last id as
-    /// `after`.
+    /// Returns up to 100 dead letters in the order in which they were enqueued. For the next page,
+    /// pass the last id as `after`.
     pub async fn dead_letters(
         &self,
         which: Dead<'_>,

@@ -31,7 +31,8 @@ pub struct NewJob {
 }
 
 impl NewJob {
-    /// Creates a job that is due immediately, costs 1, and belongs to the [current client](Client::current).
+    /// Creates a job that is due immediately, costs 1, and belongs to the [current
+    /// client](Client::current).
     pub fn new<J: Job>(job: &J) -> Self {
         Self {
             queue: J::QUEUE,
@@ -50,7 +51,8 @@ impl NewJob {
         Self { owner: Some(owner), ..self }
     }
 
-    /// Sets the estimated work, at least 1, in any unit that the whole queue uses, such as recipients or CPU seconds.
+    /// Sets the estimated work, at least 1, in any unit that the whole queue uses, such as
+    /// recipients or CPU seconds.
     pub fn cost(self, cost: u32) -> Self {
         Self { cost: cost.max(1), ..self }
     }
@@ -60,7 +62,8 @@ impl NewJob {
         Self { delay, ..self }
     }
 
-    /// Like [`delay`](Self::delay), but takes the milliseconds since 1970 by the clock of this node.
+    /// Like [`delay`](Self::delay), but takes the milliseconds since 1970 by the clock of this
+    /// node.
     pub fn at(self, due: i64) -> Self {
         self.delay(Duration::from_millis(due.saturating_sub(now()).try_into().unwrap_or(0)))
     }
@@ -117,7 +120,8 @@ pub async fn enqueue_all(tx: &mut Tx, jobs: Vec<NewJob>) -> Result<(), DbError> 
     tx.execute(insert).await.map(drop)
 }
 
-/// Like [`enqueue_all`], but also runs the write that causes the jobs, [in the same round trip](Tx::execute_both).
+/// Like [`enqueue_all`], but also runs the write that causes the jobs, [in the same round
+/// trip](Tx::execute_both).
 ///
 /// # Errors
 ///

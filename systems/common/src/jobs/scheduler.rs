@@ -228,7 +228,8 @@ impl<'a> Scheduler<'a> {
     }
 }
 
-/// Extends leases, and returns the ids and tokens of those that are still valid. Skips jobs that are being finished.
+/// Extends leases, and returns the ids and tokens of those that are still valid. Skips jobs that
+/// are being finished.
 pub(super) async fn renew(
     db: &Db,
     attempts: &[Attempt],

@@ -74,8 +74,8 @@ impl Jobs {
         self.db.all(select).await
     }
 
-    /// Returns how many jobs of a queue were [pending](QueueStats::pending) on all nodes a few seconds ago. It does not
-    /// query the database, so a request can use it for load shedding.
+    /// Returns how many jobs of a queue were [pending](QueueStats::pending) on all nodes a few
+    /// seconds ago. It does not query the database, so a request can use it for load shedding.
     pub fn pending(&self, queue: &str) -> u64 {
         LATEST.lock().get(queue).map_or(0, QueueStats::pending)
     }

@@ -1,4 +1,5 @@
-//! The bulkhead, the timeout, and the circuit breaker around each call to the storage, and their metrics.
+//! The bulkhead, the timeout, and the circuit breaker around each call to the storage, and their
+//! metrics.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, LazyLock};

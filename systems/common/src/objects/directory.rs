@@ -12,7 +12,8 @@ use std::time::Duration;
 
 use super::{Layout, MARK};
 
-/// Deletes the objects and half-written files below a prefix, and then the directories that are empty.
+/// Deletes the objects and half-written files below a prefix, and then the directories that are
+/// empty.
 pub(super) fn delete_all(root: &Path, prefix: &str, layout: Layout) -> Result<()> {
     let _ = walk(root, prefix, &mut |name, file| {
         if layout.contains(final_name(name)) {

@@ -16,7 +16,8 @@ pub enum ObjectError {
     /// The object does not exist.
     #[error("the object {0} does not exist")]
     NotFound(String),
-    /// The name does not fit the system's [`Layout`](super::Layout), so the object must not be written or deleted.
+    /// The name does not fit the system's [`Layout`](super::Layout), so the object must not be
+    /// written or deleted.
     #[error("{0:?} is not a name of this system's objects")]
     Foreign(String),
     /// This database is a copy, so it must not delete or replace objects.
@@ -33,7 +34,8 @@ pub enum ObjectError {
     /// The disk or S3 did not respond within this time. A write may still be applied later.
     #[error("the object storage did not respond within {0:?}")]
     Timeout(Duration),
-    /// The disk or S3 failed, the circuit breaker is open, or the client has waited too long for its turn.
+    /// The disk or S3 failed, the circuit breaker is open, or the client has waited too long for
+    /// its turn.
     #[error("cannot use the objects: {0}")]
     Unavailable(Arc<dyn std::error::Error + Send + Sync>),
 }

@@ -34,7 +34,8 @@ struct Mark {
     /// The value that `--take-over-objects` must have. It changes with each new owner, so the
     /// option does no harm if someone leaves it in a script.
     id: String,
-    /// The random id by which the database knows this location. It stays the same if the objects are moved or restored.
+    /// The random id by which the database knows this location. It stays the same if the objects
+    /// are moved or restored.
     location: String,
     system: String,
     database: String,

@@ -105,8 +105,8 @@ impl Options {
 }
 
 impl Objects {
-    /// Opens an existing directory or `s3://bucket/prefix` for a backup or a test. Ignores the mark, so nothing keeps
-    /// the caller from deleting the objects of others.
+    /// Opens an existing directory or `s3://bucket/prefix` for a backup or a test. Ignores the
+    /// mark, so nothing keeps the caller from deleting the objects of others.
     ///
     /// # Errors
     ///

@@ -2,7 +2,8 @@
 
 use percent_encoding::percent_encode_byte;
 
-/// Decodes all escapes. Invalid UTF-8 stays escaped, because another round of decoding may complete it.
+/// Decodes all escapes. Invalid UTF-8 stays escaped, because another round of decoding may complete
+/// it.
 pub(super) fn decode(text: &str) -> String {
     into_text(decode_bytes(text, None))
 }

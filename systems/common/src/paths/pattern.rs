@@ -32,7 +32,10 @@ use super::segments::{is_dots, is_same, split};
 /// assert!(posts.matches("/users/7/posts/"));
 ///
 /// let error = "/users/{id".parse::<PathPattern>().unwrap_err();
-/// assert_eq!(error.to_string(), "invalid path `/users/{id` at column 8: expected {name} as a whole segment");
+/// assert_eq!(
+///     error.to_string(),
+///     "invalid path `/users/{id` at column 8: expected {name} as a whole segment"
+/// );
 /// # Ok::<(), voussoir::ConfigError>(())
 /// ```
 ///
@@ -105,7 +108,8 @@ impl PathPattern {
     /// Returns whether the pattern matches `path`, after normalizing it as in RFC 3986 §6.2.2 and
     /// removing empty segments.
     ///
-    /// This suits a router. To guard another server, also try the other [readings](super::readings()) of the path.
+    /// This suits a router. To guard another server, also try the other
+    /// [readings](super::readings()) of the path.
     pub fn matches(&self, path: &str) -> bool {
         if self.is_open && self.segments.is_empty() {
             return true;

@@ -1,8 +1,9 @@
 //! The ways in which servers read a path.
 //!
-//! Servers and proxies decode and normalize a path in a few steps, but they disagree about which steps to take, and in
-//! which order. A chain of proxies also repeats steps. So this file describes no particular server: it lists the steps,
-//! and applies them in every order until no new path appears. It skips the steps that cannot change a path.
+//! Servers and proxies decode and normalize a path in a few steps, but they disagree about which
+//! steps to take, and in which order. A chain of proxies also repeats steps. So this file describes
+//! no particular server: it lists the steps, and applies them in every order until no new path
+//! appears. It skips the steps that cannot change a path.
 
 use std::borrow::Cow;
 use std::iter;

@@ -9,10 +9,12 @@ use http::Method;
 
 use super::{Kind, Middleware, RouteLimits};
 
-/// A handler for one method, and its limits. Create it with [`get`], [`post`], or a similar function.
+/// A handler for one method, and its limits. Create it with [`get`], [`post`], or a similar
+/// function.
 ///
-/// By default, a route costs 1, takes bodies of up to 256 KiB, and must respond within 30 s. The server reads the whole
-/// body before it calls the handler, so a slow client cannot occupy a handler.
+/// By default, a route costs 1, takes bodies of up to 256 KiB, and must respond within 30 s. The
+/// server reads the whole body before it calls the handler, so a slow client cannot occupy a
+/// handler.
 #[derive(Clone, Debug)]
 #[must_use]
 pub struct Route<S = ()> {
@@ -57,7 +59,8 @@ constructors! {
 }
 
 impl<S: Clone + Send + Sync + 'static> Route<S> {
-    /// Sets how many tokens a request consumes from the rate limit of its client. A simple read costs 1.
+    /// Sets how many tokens a request consumes from the rate limit of its client. A simple read
+    /// costs 1.
     pub fn cost(mut self, cost: u32) -> Self {
         self.limits.cost = cost.max(1);
         self
@@ -65,14 +68,15 @@ impl<S: Clone + Send + Sync + 'static> Route<S> {
 
     /// Sets the largest request body, in bytes. A larger one gets status 413.
     ///
-    /// Each open request can hold this much memory. For more than a megabyte, use [`transfer`](Self::transfer).
+    /// Each open request can hold this much memory. For more than a megabyte, use
+    /// [`transfer`](Self::transfer).
     pub fn max_body(mut self, bytes: u64) -> Self {
         self.limits.max_body = bytes;
         self
     }
 
-    /// Sets the timeout for the response headers. After it, the handler is canceled, and the client gets status 503.
-    /// The time for receiving the request body does not count.
+    /// Sets the timeout for the response headers. After it, the handler is canceled, and the client
+    /// gets status 503. The time for receiving the request body does not count.
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.limits.timeout = timeout;
         self
@@ -87,9 +91,9 @@ impl<S: Clone + Send + Sync + 'static> Route<S> {
         self.kind(Kind::Transfer)
     }
 
-    /// Marks a long-lived request: server-sent events, a WebSocket, or a long poll. Streams have their own share, and
-    /// do not count toward the service level objective. The handler gets the body as a stream, and is canceled when its
-    /// client disconnects.
+    /// Marks a long-lived request: server-sent events, a WebSocket, or a long poll. Streams have
+    /// their own share, and do not count toward the service level objective. The handler gets the
+    /// body as a stream, and is canceled when its client disconnects.
     ///
     /// After an upgrade, the request keeps its permit until the handler drops the socket. The
     /// handler should drop it when [`draining`](crate::Shutdown::draining) is canceled.
@@ -97,15 +101,15 @@ impl<S: Clone + Send + Sync + 'static> Route<S> {
         self.kind(Kind::Stream)
     }
 
-    /// Replaces the server's bulkhead for running handlers with this middleware, which must give each client a share. The
-    /// other limits of the server still apply.
+    /// Replaces the server's bulkhead for running handlers with this middleware, which must give
+    /// each client a share. The other limits of the server still apply.
     pub fn bulkhead(mut self, layer: impl Middleware) -> Self {
         self.limits.has_own_bulkhead = true;
         self.layer(layer)
     }
 
-    /// Opts out of the rate limit and the bulkheads. The bounds on sizes and the deadline still apply. The handler
-    /// gets the body as a stream.
+    /// Opts out of the rate limit and the bulkheads. The bounds on sizes and the deadline still
+    /// apply. The handler gets the body as a stream.
     pub fn unlimited(self) -> Self {
         self.kind(Kind::Unlimited)
     }

@@ -88,7 +88,8 @@ impl Table {
         }
     }
 
-    /// Returns the limits of the route that axum chooses, or the default limits if the route is not listed.
+    /// Returns the limits of the route that axum chooses, or the default limits if the route is not
+    /// listed.
     pub(crate) fn find(&self, method: &Method, matched_path: Option<&str>) -> RouteLimits {
         let methods = matched_path.and_then(|path| self.paths.get(path));
         let methods = methods.map_or(&[][..], Vec::as_slice);

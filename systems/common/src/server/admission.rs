@@ -1,4 +1,5 @@
-//! Admission control: the middleware around all routes, which takes a request through the limits to its handler.
+//! Admission control: the middleware around all routes, which takes a request through the limits to
+//! its handler.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -125,8 +126,8 @@ impl Admission {
         }
     }
 
-    /// Runs `work` in its own task. hyper cancels a request whose client disconnects, which would release the permits
-    /// while the queries and threads of the handler continue.
+    /// Runs `work` in its own task. hyper cancels a request whose client disconnects, which would
+    /// release the permits while the queries and threads of the handler continue.
     async fn run_to_completion(
         &self,
         work: impl Future<Output = Result<Response, Rejection>> + Send + 'static,

@@ -1,5 +1,5 @@
-//! Bounds the size and the time of a request body, and keeps the time spent waiting for the client out of the
-//! request's deadline.
+//! Bounds the size and the time of a request body, and keeps the time spent waiting for the client
+//! out of the request's deadline.
 //!
 //! If a body arrives too slowly, its stream ends with an error, but the handler keeps running. This
 //! lets a resumable upload keep the data that has arrived.

@@ -107,9 +107,10 @@ impl ClientInfo {
         cookies(&self.0.cookies).find_map(|(found, value)| (found == name).then_some(value))
     }
 
-    /// Records that `Authorization`, `Cookie`, or `X-Api-Key` has authenticated an account. For 10 s, requests with
-    /// the same values count against that account instead of their network. For a week, they still do not share the
-    /// limits of anonymous clients. The extractor `Account` calls it for you.
+    /// Records that `Authorization`, `Cookie`, or `X-Api-Key` has authenticated an account. For
+    /// 10 s, requests with the same values count against that account instead of their network. For
+    /// a week, they still do not share the limits of anonymous clients. The extractor `Account`
+    /// calls it for you.
     ///
     /// Do not call it for a secret that came in the body or the URI, because other users may send
     /// the same headers, and would count against this account.
@@ -122,7 +123,8 @@ impl ClientInfo {
         self.remember(account, true);
     }
 
-    /// Records that the credentials are not valid, so that a revoked token cannot use up the share of its account.
+    /// Records that the credentials are not valid, so that a revoked token cannot use up the share
+    /// of its account.
     pub fn rejected(&self) {
         if let Some((fingerprint, verified)) = &self.0.credentials {
             verified.remove(fingerprint);

@@ -84,8 +84,9 @@ impl Connections {
         Self { rejections: rejections.clone(), ..self }
     }
 
-    /// Accepts connections until the shutdown begins, and runs the future that `serve` creates for each of them.
-    /// Use it instead of a [`Server`](super::Server) for TLS, HTTP/2, and other protocols.
+    /// Accepts connections until the shutdown begins, and runs the future that `serve` creates for
+    /// each of them. Use it instead of a [`Server`](super::Server) for TLS, HTTP/2, and other
+    /// protocols.
     pub async fn accept(
         &self,
         listener: TcpListener,

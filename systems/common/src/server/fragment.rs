@@ -1,8 +1,9 @@
 //! Detects a fragment in the target of a request, as in `DELETE /photos/#1.jpg`.
 //!
-//! Such a target is invalid (RFC 9112, section 3.2), but hyper silently cuts the fragment off, so the request would
-//! delete `/photos/`. The fragment is only visible in the bytes of the connection. This module does not parse HTTP: it
-//! looks at the start of each read, so it misses a request line that is pipelined or arrives in pieces.
+//! Such a target is invalid (RFC 9112, section 3.2), but hyper silently cuts the fragment off, so
+//! the request would delete `/photos/`. The fragment is only visible in the bytes of the
+//! connection. This module does not parse HTTP: it looks at the start of each read, so it misses a
+//! request line that is pipelined or arrives in pieces.
 
 use std::sync::Arc;
 
@@ -13,7 +14,8 @@ use parking_lot::Mutex;
 #[derive(Clone, Copy)]
 pub(super) struct HadFragment;
 
-/// Holds the latest request line of a connection that had a fragment, up to its `#`. Clones share it.
+/// Holds the latest request line of a connection that had a fragment, up to its `#`. Clones share
+/// it.
 #[derive(Clone, Default)]
 pub(super) struct FragmentDetector(Arc<Mutex<Option<Vec<u8>>>>);
 

@@ -1,8 +1,9 @@
 //! Lingering close: closes a connection so that its client can read the last response.
 //!
-//! If a server closes a socket with unread input, such as a rejected upload, the kernel resets the connection. The client
-//! then sees a broken pipe instead of a 413. So the server shuts down its write half first, and discards the rest of
-//! the input ([RFC 9112, section 9.6](https://www.rfc-editor.org/rfc/rfc9112#section-9.6)).
+//! If a server closes a socket with unread input, such as a rejected upload, the kernel resets the
+//! connection. The client then sees a broken pipe instead of a 413. So the server shuts down its
+//! write half first, and discards the rest of the input ([RFC 9112, section
+//! 9.6](https://www.rfc-editor.org/rfc/rfc9112#section-9.6)).
 
 use std::io::{self, ErrorKind, IoSlice};
 use std::pin::Pin;

@@ -54,7 +54,8 @@ pub struct ServerOptions {
 }
 
 impl ServerOptions {
-    /// Returns options without limits for clients, for a server that only a proxy or a test can reach.
+    /// Returns options without limits for clients, for a server that only a proxy or a test can
+    /// reach.
     pub fn unlimited() -> Self {
         Self { no_client_limits: true, ..Self::default() }
     }

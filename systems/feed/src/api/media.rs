@@ -29,7 +29,8 @@ const MAX_DESCRIPTION: usize = 1500;
 /// An upload counts as this many changes against the rate limit.
 const UPLOAD_COST: u32 = 10;
 
-/// The accepted types, each with the offset and the magic bytes that identify it. The first match wins.
+/// The accepted types, each with the offset and the magic bytes that identify it. The first match
+/// wins.
 pub(super) const TYPES: [(&str, usize, &[u8]); 9] = [
     ("image/png", 0, b"\x89PNG\r\n\x1a\n"),
     ("image/jpeg", 0, b"\xff\xd8\xff"),

@@ -1,4 +1,5 @@
-//! The parameters of a request. Clients send them in the query, or in a body that is a form, JSON, or multipart.
+//! The parameters of a request. Clients send them in the query, or in a body that is a form, JSON,
+//! or multipart.
 
 use std::str::FromStr;
 

@@ -1,4 +1,5 @@
-//! Reads, likes, and deletes a post. Mastodon calls a post a status, a like a favourite, and a boost a reblog.
+//! Reads, likes, and deletes a post. Mastodon calls a post a status, a like a favourite, and a
+//! boost a reblog.
 
 use std::collections::HashMap;
 use std::sync::Arc;

@@ -55,7 +55,8 @@ macro_rules! merge {
     };
 }
 
-/// Returns a page of the reader's own posts, the reader's timeline, and the posts that the reader pulls.
+/// Returns a page of the reader's own posts, the reader's timeline, and the posts that the reader
+/// pulls.
 pub(crate) async fn merge(
     db: &Db,
     reader: UserId,
@@ -120,7 +121,8 @@ impl Batch {
     }
 }
 
-/// Adds a post to the timelines of a batch of its author's followers, unless the post has been deleted.
+/// Adds a post to the timelines of a batch of its author's followers, unless the post has been
+/// deleted.
 pub(crate) async fn add_post(
     tx: &mut Tx,
     post: PostId,

@@ -1,4 +1,5 @@
-//! The steps of Mastodon's [guide for client developers](https://docs.joinmastodon.org/client/intro/), and CORS.
+//! The steps of Mastodon's [guide for client
+//! developers](https://docs.joinmastodon.org/client/intro/), and CORS.
 
 use std::fmt::Write;
 

@@ -1,4 +1,5 @@
-//! Each parameter that Mastodon documents for our routes is honored, rejected, or named in the README as ignored.
+//! Each parameter that Mastodon documents for our routes is honored, rejected, or named in the
+//! README as ignored.
 //!
 //! The OAuth parameters that we honor are tested in `guide` and `login`.
 

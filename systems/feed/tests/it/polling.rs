@@ -1,4 +1,5 @@
-//! A client that polls a list with `min_id` misses nothing, while many users write to it on all nodes.
+//! A client that polls a list with `min_id` misses nothing, while many users write to it on all
+//! nodes.
 
 use std::cell::Cell;
 

@@ -146,7 +146,8 @@ pub(crate) async fn log_deleted(tx: &mut TreeTx, path: &FilePath) -> Result<u64>
     tx.execute(insert).await
 }
 
-/// Returns the number of entries that [`missing`] would return, up to `limit`, and the cost of restoring them.
+/// Returns the number of entries that [`missing`] would return, up to `limit`, and the cost of
+/// restoring them.
 pub(crate) async fn measure_missing(
     tx: &mut TreeTx,
     path: &FilePath,
@@ -198,7 +199,8 @@ pub(crate) async fn missing(
     .await
 }
 
-/// Returns a page of the versions of a subtree that are not current, each with whether it has more than `many` chunks.
+/// Returns a page of the versions of a subtree that are not current, each with whether it has more
+/// than `many` chunks.
 pub(crate) async fn purgeable(
     tx: &mut TreeTx,
     path: &FilePath,

@@ -1,4 +1,5 @@
-//! The routes of the file storage, the methods of its WebDAV, and its probe, for the conformance suite.
+//! The routes of the file storage, the methods of its WebDAV, and its probe, for the conformance
+//! suite.
 
 use serde_json::json;
 use testing::conformance::{
@@ -90,7 +91,8 @@ impl System for Files {
         Ok(())
     }
 
-    /// Saves a file, and finds it on another node. In the long run, the file is large enough to be an object.
+    /// Saves a file, and finds it on another node. In the long run, the file is large enough to be
+    /// an object.
     async fn probe(&self, client: &Client) -> Result {
         let size = if is_long() { 20_000 } else { 4000 };
         let upload = Request::new("PUT /dav/probe").body(format!("{{unique}}{{text:{size}}}"));

@@ -25,7 +25,8 @@ fn assert_intact(data: &Data) {
     assert!(verified.status.success(), "{verified:?}");
 }
 
-/// Uploads of the same few contents race with the garbage collection, which deletes these contents after each purge.
+/// Uploads of the same few contents race with the garbage collection, which deletes these contents
+/// after each purge.
 #[tokio::test]
 async fn crashes_during_uploads_and_deletions_lose_nothing() {
     let mut site = Site::start(&GC_OFTEN);

@@ -21,7 +21,8 @@ async fn assert_shares(device: &Device, link: &str, content: &str) {
     assert_eq!(text(device.anonymous(&format!("GET {link}"))).await, content);
 }
 
-/// Creates an empty file, locks it, fills it, and sets its times, as the WebDAV client of Windows does.
+/// Creates an empty file, locks it, fills it, and sets its times, as the WebDAV client of Windows
+/// does.
 async fn write_like_windows(ada: &Device, path: &str, content: &'static str) {
     assert_eq!(ada.status(&format!("PROPFIND /dav{path}")).await, 404);
     ada.put(path, "").await;

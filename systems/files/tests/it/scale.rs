@@ -1,4 +1,5 @@
-//! The benchmarks of the README, and uploads on a slow connection. Without `VOUSSOIR_LONG`, they run with little data.
+//! The benchmarks of the README, and uploads on a slow connection. Without `VOUSSOIR_LONG`, they
+//! run with little data.
 
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader, Read, Write};

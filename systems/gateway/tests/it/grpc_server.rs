@@ -26,7 +26,8 @@ use crate::raw_codec::Raw;
 /// Where Debian's `golang-github-gogo-googleapis-dev` has the `.proto` files of Google's APIs.
 const GOOGLEAPIS: &str = "/usr/share/gocode/src/github.com/gogo/googleapis";
 
-/// Returns the directory with `google/api/annotations.proto`, or `None` if it or `protoc` is missing.
+/// Returns the directory with `google/api/annotations.proto`, or `None` if it or `protoc` is
+/// missing.
 pub(crate) fn googleapis() -> Option<PathBuf> {
     let directory = PathBuf::from(env::var_os("GOOGLEAPIS").unwrap_or(GOOGLEAPIS.into()));
     let hint = "set GOOGLEAPIS to a directory with google/api/annotations.proto";

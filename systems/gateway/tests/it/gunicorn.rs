@@ -85,7 +85,8 @@ async fn connect(proxy: SocketAddr, head: &str) -> TcpStream {
     stream
 }
 
-/// Begins uploads and downloads of 8 MB, which continue at 50 kB/s. A task ends if its transfer is aborted.
+/// Begins uploads and downloads of 8 MB, which continue at 50 kB/s. A task ends if its transfer is
+/// aborted.
 async fn begin_slow_transfers(proxy: SocketAddr) -> JoinSet<()> {
     let mut transfers = JoinSet::new();
     for _ in 0..SLOW_CLIENTS {

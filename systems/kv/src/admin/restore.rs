@@ -1,6 +1,8 @@
-//! `--restore`: loads the backups of one cluster into a new one, which may have other addresses and another size.
+//! `--restore`: loads the backups of one cluster into a new one, which may have other addresses and
+//! another size.
 //!
-//! Records merge as they do between replicas, so each key gets the newest version that any backup has.
+//! Records merge as they do between replicas, so each key gets the newest version that any backup
+//! has.
 
 use std::path::PathBuf;
 use std::time::{Duration, Instant};

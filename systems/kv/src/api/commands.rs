@@ -55,8 +55,8 @@ impl Command {
         Self { name, arguments: request, consistency }
     }
 
-    /// Returns the keys that the command reads or writes, and whether it writes. Returns `None` if the
-    /// command must run alone.
+    /// Returns the keys that the command reads or writes, and whether it writes. Returns `None` if
+    /// the command must run alone.
     pub(crate) fn keys(&self) -> Option<(&[Bytes], bool)> {
         match &*self.name {
             "GET" | "GETRANGE" | "STRLEN" | "TYPE" | "TTL" | "PTTL" | "EXPIRETIME"

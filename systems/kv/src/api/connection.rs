@@ -1,4 +1,5 @@
-//! The connection of a Redis client. Pipelined commands run concurrently, unless they use the same keys.
+//! The connection of a Redis client. Pipelined commands run concurrently, unless they use the same
+//! keys.
 
 use std::collections::HashSet;
 use std::io;

@@ -1,8 +1,8 @@
 //! Limits each client to a *share* of a node's work and memory. All connections from one network
 //! (an IPv4 address or an IPv6 prefix) count as one client.
 //!
-//! The Redis protocol has no reply for "too many requests". So a client that has used up its share waits
-//! (backpressure), while others continue.
+//! The Redis protocol has no reply for "too many requests". So a client that has used up its share
+//! waits (backpressure), while others continue.
 
 use std::collections::HashMap;
 use std::net::IpAddr;

@@ -168,8 +168,8 @@ impl Disk {
         self.data.iter().map(|entry| self.health.check(decode_entry(entry)))
     }
 
-    /// Returns up to `limit` keys and records of a range of the ring, beginning after the key `after`. Also
-    /// returns the last key if there may be more.
+    /// Returns up to `limit` keys and records of a range of the ring, beginning after the key
+    /// `after`. Also returns the last key if there may be more.
     pub(crate) fn range(
         &self,
         range: &RangeInclusive<u64>,

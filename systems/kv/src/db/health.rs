@@ -10,7 +10,8 @@ use common::Error;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
-/// The time after which a write to the disk counts as hung. A busy disk can take a few seconds for an `fsync`.
+/// The time after which a write to the disk counts as hung. A busy disk can take a few seconds for
+/// an `fsync`.
 pub(crate) const DISK_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The state of a node's disk.
@@ -27,8 +28,8 @@ pub(crate) enum DiskState {
 }
 
 impl DiskState {
-    /// Returns whether the node can act as a replica. A full disk does not count as down, because the disks of a
-    /// cluster tend to fill up together, and then nobody could read or delete.
+    /// Returns whether the node can act as a replica. A full disk does not count as down, because
+    /// the disks of a cluster tend to fill up together, and then nobody could read or delete.
     pub(crate) fn is_usable(self) -> bool {
         matches!(self, Self::Ok | Self::Full)
     }

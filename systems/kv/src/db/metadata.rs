@@ -1,5 +1,5 @@
-//! What a node stores about itself. A change takes effect only when it is durable, so that a node never accepts an
-//! older topology again after a crash.
+//! What a node stores about itself. A change takes effect only when it is durable, so that a node
+//! never accepts an older topology again after a crash.
 
 use std::sync::Arc;
 use std::time::Duration;

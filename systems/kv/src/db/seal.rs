@@ -18,7 +18,8 @@ const FILE: &str = "commits";
 #[derive(Clone, Copy, Default, Serialize, Deserialize)]
 pub(super) struct Seal {
     pub(super) commits: u64,
-    /// The sum of the [`checksum`] of all records. It detects writes that are missing from the middle of the log.
+    /// The sum of the [`checksum`] of all records. It detects writes that are missing from the
+    /// middle of the log.
     pub(super) checksum: u64,
 }
 

@@ -1,8 +1,9 @@
 //! The first two frames of each connection. The caller says which node it wants, and the node says
 //! who it is.
 //!
-//! Both sides compare the cluster id and the name of the node. An address may now belong to another cluster, whose data
-//! must not mix with ours. It may also belong to another node of ours, which must not count twice in a quorum.
+//! Both sides compare the cluster id and the name of the node. An address may now belong to another
+//! cluster, whose data must not mix with ours. It may also belong to another node of ours, which
+//! must not count twice in a quorum.
 
 use std::io;
 use std::time::Duration;
@@ -74,7 +75,8 @@ pub(crate) async fn greet(address: &str) -> io::Result<Greeting> {
     Ok(connect(address, None).await?.1)
 }
 
-/// Opens a connection. The caller must [check](Greeting::check) the greeting before it sends a request.
+/// Opens a connection. The caller must [check](Greeting::check) the greeting before it sends a
+/// request.
 pub(super) async fn connect(address: &str, hello: Hello) -> io::Result<(TcpStream, Greeting)> {
     let handshake = async {
         let mut stream = TcpStream::connect(address).await?;

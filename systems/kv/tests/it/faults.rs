@@ -39,8 +39,8 @@ impl Load {
         self.stop.store(true, Ordering::Relaxed);
     }
 
-    /// Checks that no acknowledged write is lost. Returns the approximate number of acknowledged writes, and
-    /// the number of errors.
+    /// Checks that no acknowledged write is lost. Returns the approximate number of acknowledged
+    /// writes, and the number of errors.
     async fn check(self, cluster: &Cluster) -> (u64, u64) {
         let mut client = cluster.connect(0).await.unwrap();
         let mut acknowledged = 0;

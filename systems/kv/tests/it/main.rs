@@ -1,4 +1,5 @@
-//! The integration tests of the key-value store. All of them use real processes and real connections.
+//! The integration tests of the key-value store. All of them use real processes and real
+//! connections.
 
 mod chaos;
 mod clients;

@@ -90,10 +90,12 @@ pub(super) struct Matches {
 /// * No spelling of a path, such as `/LOGIN` or `/%2Flogin`, evades a rule. If servers can read a
 ///   request in [several ways](#spellings), it must pass the rules for each reading. The same goes
 ///   for a repeated header, because some servers read its first line and others its last.
-/// * The work for a path is bounded, and a request that gets status 400 for its path still counts against the limits.
+/// * The work for a path is bounded, and a request that gets status 400 for its path still counts
+///   against the limits.
 /// * Rules trust what the request says. If you limit by an API key that nobody has checked, a
 ///   client gets a new limit with every key it invents.
-/// * If your server lets a header or a form field override the method, write its rules without methods.
+/// * If your server lets a header or a form field override the method, write its rules without
+///   methods.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(try_from = "Unchecked")]
 pub struct RuleSet {

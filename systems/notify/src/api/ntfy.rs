@@ -1,5 +1,5 @@
-//! The protocol of [ntfy](https://docs.ntfy.sh/publish/). A topic is the name of a user, and a message is an event of
-//! the type `message`.
+//! The protocol of [ntfy](https://docs.ntfy.sh/publish/). A topic is the name of a user, and a
+//! message is an event of the type `message`.
 
 mod encoded_words;
 mod parameters;

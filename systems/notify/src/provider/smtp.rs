@@ -23,8 +23,8 @@ use super::error::CallError;
 use super::mail::Sender;
 use crate::delivery::Delivery;
 
-/// The default timeout for everything before the body. Some servers delay their greeting by several seconds, to deter
-/// spammers.
+/// The default timeout for everything before the body. Some servers delay their greeting by several
+/// seconds, to deter spammers.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The timeout for the reply to the body, from RFC 5321, section 4.5.3.2.6.

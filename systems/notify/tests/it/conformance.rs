@@ -62,7 +62,8 @@ impl System for Notify {
         Ok(())
     }
 
-    /// Sends a message, opens a stream and reads the message on another node, and waits until it is pushed.
+    /// Sends a message, opens a stream and reads the message on another node, and waits until it is
+    /// pushed.
     async fn probe(&self, client: &Client) -> Result {
         let event = json!({
             "type": "message",

@@ -1,7 +1,8 @@
 //! Tests that streams of one or more topics miss no message, despite reconnects, lost hints, and
 //! lost commits.
 //!
-//! The scenarios of a test have their own users and run concurrently, because they mostly wait for sweeps.
+//! The scenarios of a test have their own users and run concurrently, because they mostly wait for
+//! sweeps.
 
 use std::time::Duration;
 
@@ -174,7 +175,8 @@ async fn a_reader_that_reconnects_gets_each_message_once_and_in_order() {
     }
 
     join_all(scenes.into_iter().map(async |(scene, mut random)| {
-        // The first half is a backlog of several pages. Three writers add the rest while the reader reconnects.
+        // The first half is a backlog of several pages. Three writers add the rest while the reader
+        // reconnects.
         write(&scene, 0..count / 2, random.fork()).await;
         let writers = (0..3)
             .map(|writer| write(&scene, (count / 2 + writer..count).step_by(3), random.fork()));

@@ -88,7 +88,8 @@ impl System {
         new["token"].as_str().unwrap().to_owned()
     }
 
-    /// Creates a request such as `GET /people/NAME`, in which `NAME` is a placeholder for the recipient.
+    /// Creates a request such as `GET /people/NAME`, in which `NAME` is a placeholder for the
+    /// recipient.
     pub(crate) fn anonymous(&self, line: &str) -> RequestBuilder {
         let (method, path) = line.split_once(' ').unwrap();
         let node = &self.nodes[self.turn.fetch_add(1, Relaxed) % self.nodes.len()];

@@ -65,7 +65,8 @@ pub(super) fn tag(tag: &str) -> Result<String> {
     if tag.is_empty() { Err(invalid("A tag must not be empty.")) } else { Ok(tag) }
 }
 
-/// Validates a domain, and returns it in the form in which [`of_host`](crate::domains::Domains::of_host) looks for it.
+/// Validates a domain, and returns it in the form in which
+/// [`of_host`](crate::domains::Domains::of_host) looks for it.
 pub(super) fn domain(domain: &str) -> Result<Domain> {
     let error = || invalid(format!("Invalid domain `{domain}`: expected one like sho.rt."));
     let url = Url::parse(&format!("http://{}", text(domain)?)).map_err(|_| error())?;

@@ -32,7 +32,8 @@ async fn redirects_take_less_than_100_ms_while_links_are_created() {
     println!("ten redirects per new link: {mixed}");
 
     assert_eq!(reads.failures + mixed.failures, 0);
-    // Without optimization, 32 connections saturate the node, and the latency only shows how busy the machine is.
+    // Without optimization, 32 connections saturate the node, and the latency only shows how busy
+    // the machine is.
     if cfg!(debug_assertions) {
         return testing::skip("the latency limit needs a release build");
     }

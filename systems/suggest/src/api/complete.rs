@@ -36,7 +36,8 @@ pub(super) async fn for_widget(app: State<Arc<App>>, body: Bytes) -> Result<Json
     Ok(Json(json!({ "suggestions": app.suggestions.complete(&q, &recent, with_spans) })))
 }
 
-/// Returns suggestions to browsers and other clients, in the format of the OpenSearch suggestions extension.
+/// Returns suggestions to browsers and other clients, in the format of the OpenSearch suggestions
+/// extension.
 pub(super) async fn for_opensearch(
     app: State<Arc<App>>,
     Query(Typed { q, .. }): Query<Typed>,

@@ -25,7 +25,8 @@ const MAX_WAIT: Duration = Duration::from_secs(5);
 /// statement, so that the database's more specific error comes first.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Returns a new bulkhead with a share for each client, and behind it a timeout that bounds how long a permit is held.
+/// Returns a new bulkhead with a share for each client, and behind it a timeout that bounds how
+/// long a permit is held.
 pub(super) fn layers(options: &ServerOptions) -> (BulkheadLayer, TimeoutLayer) {
     let share = u32::from(options.client_requests);
     let bulkhead = Bulkhead::builder(CLIENTS * share).queue(QUEUE, MAX_WAIT);

@@ -1,4 +1,5 @@
-//! The two ways in which a search arrives: the script reports it, or a user types it into the address bar.
+//! The two ways in which a search arrives: the script reports it, or a user types it into the
+//! address bar.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -10,8 +10,8 @@ use crate::secret::PhraseId;
 /// The weight of a search that a user has typed.
 pub(crate) const TYPED: u32 = 1_000;
 
-/// The weight of a search that a user has picked from the suggestions. If it counted fully, a phrase would stay popular
-/// because it is suggested (a feedback loop).
+/// The weight of a search that a user has picked from the suggestions. If it counted fully, a
+/// phrase would stay popular because it is suggested (a feedback loop).
 const PICKED: u32 = 100;
 
 /// The number of phrases that one call of [`popularity`] reads. Each phrase yields a row for every
@@ -32,7 +32,8 @@ pub(crate) struct Popularity {
     pub(crate) phrase: PhraseId,
     pub(crate) text: String,
     pub(crate) total: u64,
-    /// The start of each hour in milliseconds since 1970, and the sum of the weights of its searches.
+    /// The start of each hour in milliseconds since 1970, and the sum of the weights of its
+    /// searches.
     pub(crate) hours: Vec<(i64, u64)>,
 }
 

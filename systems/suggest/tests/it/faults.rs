@@ -59,7 +59,8 @@ async fn kill_9_loses_no_acknowledged_search() {
     }
 }
 
-/// Each index contains different phrases than the one before, so a stale response is a wrong response.
+/// Each index contains different phrases than the one before, so a stale response is a wrong
+/// response.
 #[tokio::test(flavor = "multi_thread")]
 async fn new_indexes_and_blocks_cause_no_failed_and_no_stale_response() {
     let data = Data::new();

@@ -1,7 +1,7 @@
 //! Describes the account routes from `common` to the suite, for all systems that have accounts.
 //!
-//! Start the system with [`ENV`], add [`routes`], and call [`sign_up`] and [`revoke`] from the methods of
-//! [`System`](super::System) that have the same names.
+//! Start the system with [`ENV`], add [`routes`], and call [`sign_up`] and [`revoke`] from the
+//! methods of [`System`](super::System) that have the same names.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -33,7 +33,8 @@ pub fn routes() -> Vec<Route> {
     ]
 }
 
-/// Creates an account, and gives the client its token. Stores the placeholders `{name}` and `{password}`.
+/// Creates an account, and gives the client its token. Stores the placeholders `{name}` and
+/// `{password}`.
 ///
 /// # Errors
 ///
@@ -66,7 +67,8 @@ pub async fn sign_up(client: &mut Client, role: Role) -> Result {
 ///
 /// # Errors
 ///
-/// Returns an error if a credential does not work before the revocation, or if the revocation fails.
+/// Returns an error if a credential does not work before the revocation, or if the revocation
+/// fails.
 pub async fn revoke(client: Client) -> Result<Vec<Client>> {
     let name = client.get("name").ok_or("the client has no account")?;
     let by_password = with_password(&client, name, PASSWORD);

@@ -6,7 +6,8 @@ use std::thread::{self, JoinHandle};
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::oneshot;
 
-/// A thread that runs a future and the tasks that it spawns. Dropping this value ends them, and closes their sockets.
+/// A thread that runs a future and the tasks that it spawns. Dropping this value ends them, and
+/// closes their sockets.
 #[derive(Debug)]
 pub(super) struct Background(Option<(oneshot::Sender<()>, JoinHandle<()>)>);
 

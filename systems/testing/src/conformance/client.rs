@@ -25,7 +25,8 @@ const PATIENCE: Duration = Duration::from_secs(30);
 /// A node's addresses, keyed by the command-line option that sets each of them.
 pub(super) type Ports = BTreeMap<&'static str, SocketAddr>;
 
-/// A client of the system. It has its own loopback address, and opens a connection for each request.
+/// A client of the system. It has its own loopback address, and opens a connection for each
+/// request.
 #[derive(Clone, Debug)]
 pub struct Client {
     address: Ipv4Addr,
@@ -101,7 +102,8 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// Returns an error if there is no response within the deadline, or if a 429 or 503 lacks `Retry-After`.
+    /// Returns an error if there is no response within the deadline, or if a 429 or 503 lacks
+    /// `Retry-After`.
     pub async fn send(&self, request: impl Into<Request>) -> Result<Response> {
         let request = request.into();
         let start = Instant::now();

@@ -12,8 +12,8 @@ use super::Result;
 /// How long a process can take to start or stop. It is generous, to allow for a busy machine.
 const TIMEOUT: Duration = Duration::from_secs(120);
 
-/// A process with its children. It is killed when this value is dropped, or when the thread that has started it
-/// exits.
+/// A process with its children. It is killed when this value is dropped, or when the thread that
+/// has started it exits.
 #[derive(Debug)]
 pub(super) struct Process {
     command: Command,
@@ -45,7 +45,8 @@ impl Process {
         Ok(())
     }
 
-    /// Waits until `is_ready` returns `true`, or the process ends. Returns its status if it has ended.
+    /// Waits until `is_ready` returns `true`, or the process ends. Returns its status if it has
+    /// ended.
     pub(super) fn wait(&mut self, is_ready: impl Fn() -> bool) -> Result<Option<ExitStatus>> {
         let start = Instant::now();
 
@@ -99,7 +100,8 @@ impl Process {
         signal("-CONT", &family(self.child.id()));
     }
 
-    /// Returns a field of `/proc/ID/status` in bytes, such as `VmRSS`. Children, such as ffmpeg, do not count.
+    /// Returns a field of `/proc/ID/status` in bytes, such as `VmRSS`. Children, such as ffmpeg, do
+    /// not count.
     pub(super) fn memory(&self, field: &str) -> Result<u64> {
         let status = fs::read_to_string(format!("/proc/{}/status", self.child.id()))?;
         let line = status.lines().find_map(|line| line.strip_prefix(field));

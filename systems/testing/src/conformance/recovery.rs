@@ -224,7 +224,8 @@ fn process<'a>(deployment: &'a mut Deployment<'_, impl System>, outage: Outage) 
     }
 }
 
-/// Returns the proxies between all nodes and a server, or those between the last node and everything else.
+/// Returns the proxies between all nodes and a server, or those between the last node and
+/// everything else.
 fn proxies<'a>(
     deployment: &'a Deployment<'_, impl System>,
     outage: Outage,

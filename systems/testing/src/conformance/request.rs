@@ -83,7 +83,8 @@ impl Request {
     /// Creates a request that opens a WebSocket, sends these text messages, and waits for one reply
     /// to each.
     ///
-    /// The last reply is the body of the response. Its status is 200, or 403 if the server closes the socket.
+    /// The last reply is the body of the response. Its status is 200, or 403 if the server closes
+    /// the socket.
     pub fn websocket(target: &str, messages: &[&str]) -> Self {
         Self::session(Protocol::WebSocket, &format!("GET {target}"), messages)
     }
@@ -91,8 +92,9 @@ impl Request {
     /// Creates a request that sends commands in the Redis protocol, such as
     /// `["AUTH {token}", "GET {key}"]`. Spaces separate the arguments.
     ///
-    /// The last reply is the body of the response. Its status is 200, 401 for `NOAUTH` and `WRONGPASS`, 403 for
-    /// `NOPERM`, or 400 for other errors. The name of the route is `RESP` and the last command, such as `RESP GET`.
+    /// The last reply is the body of the response. Its status is 200, 401 for `NOAUTH` and
+    /// `WRONGPASS`, 403 for `NOPERM`, or 400 for other errors. The name of the route is `RESP` and
+    /// the last command, such as `RESP GET`.
     pub fn resp(commands: &[&str]) -> Self {
         let name = commands.last().and_then(|last| last.split(' ').next()).unwrap_or_default();
         Self::session(Protocol::Resp, &format!("RESP {name}"), commands)
@@ -159,7 +161,8 @@ impl Request {
             || messages.map(|bytes| String::from_utf8_lossy(bytes)).any(|text| text.contains(part))
     }
 
-    /// Returns a copy in which the first `{text}` has this length, or `None` if there is no `{text}`.
+    /// Returns a copy in which the first `{text}` has this length, or `None` if there is no
+    /// `{text}`.
     pub(super) fn with_text(&self, length: usize) -> Option<Self> {
         let mut copy = self.clone();
         let mut messages = copy.opening.iter_mut().chain(iter::once(&mut copy.body));

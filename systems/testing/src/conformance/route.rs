@@ -50,7 +50,8 @@ impl Route {
         Self::new(Access::Operator, example.into())
     }
 
-    /// Sets the path that the system reports for this route, such as `/{*code}`. By default, it is the example's path.
+    /// Sets the path that the system reports for this route, such as `/{*code}`. By default, it is
+    /// the example's path.
     pub fn path(mut self, path: &str) -> Self {
         path.clone_into(&mut self.path);
         self

@@ -122,7 +122,8 @@ fn all(description: &Description) -> Vec<Scene> {
     scenes
 }
 
-/// Keeps all cheap scenes, one fault for each dependency, and the attacks on one route for each layout.
+/// Keeps all cheap scenes, one fault for each dependency, and the attacks on one route for each
+/// layout.
 fn sample(mut scenes: Vec<Scene>, random: &mut Rng) -> Vec<Scene> {
     random.shuffle(&mut scenes);
     let mut dependencies = Vec::new();

@@ -57,7 +57,8 @@ impl Server {
         Self::run(kind, command, ports, directory)
     }
 
-    /// Starts a PostgreSQL or Redis that accepts only TLS, with `server.crt` and `server.key` from a directory.
+    /// Starts a PostgreSQL or Redis that accepts only TLS, with `server.crt` and `server.key` from
+    /// a directory.
     pub(super) fn start_with_tls(kind: Dependency, certificates: &Path) -> Result<Self> {
         let directory = TempDir::new()?;
         let ports = PortRange::reserve(1)?;

@@ -29,12 +29,14 @@ pub trait System: Sync {
     /// runs up to five times per second, for up to ten seconds.
     async fn probe(&self, client: &Client) -> Result;
 
-    /// Revokes the credentials of a client. Returns a client for each kind of credential that must not work anymore.
+    /// Revokes the credentials of a client. Returns a client for each kind of credential that must
+    /// not work anymore.
     async fn revoke(&self, _client: Client) -> Result<Vec<Client>> {
         Ok(Vec::new())
     }
 
-    /// Returns the routes that the running system has, such as `GET /links/{code}`, with `*` for any method.
+    /// Returns the routes that the running system has, such as `GET /links/{code}`, with `*` for
+    /// any method.
     ///
     /// By default, these are the routes that `common` reports.
     async fn routes(&self, client: &Client) -> Result<Vec<String>> {
@@ -93,9 +95,11 @@ pub struct Description {
 }
 
 impl Description {
-    /// Describes a program, given its path, the directory of its package, and the default port of `--listen`.
+    /// Describes a program, given its path, the directory of its package, and the default port of
+    /// `--listen`.
     ///
-    /// If `VOUSSOIR_RELEASE` names a directory, the suite runs the program of the same name from there.
+    /// If `VOUSSOIR_RELEASE` names a directory, the suite runs the program of the same name from
+    /// there.
     pub fn new(program: impl AsRef<Path>, directory: impl Into<PathBuf>, port: u16) -> Self {
         let program = program.as_ref();
         let name = program.file_name().expect("the path of a program").to_string_lossy();
@@ -127,8 +131,8 @@ impl Description {
         }
     }
 
-    /// Adds options for each node. The suite adds the ports, `--store`, `--redis`, and `--objects`. It starts each node
-    /// in a new directory.
+    /// Adds options for each node. The suite adds the ports, `--store`, `--redis`, and `--objects`.
+    /// It starts each node in a new directory.
     pub fn options(mut self, options: &[&str]) -> Self {
         self.options.extend(options.iter().map(ToString::to_string));
         self
@@ -158,8 +162,9 @@ impl Description {
     /// Declares a cluster whose nodes talk to each other, given the number of nodes, and the option
     /// that sets the address on which a node listens for its peers.
     ///
-    /// Each node gets a proxy in front of this port. In the [options](Self::options), `{peer}` becomes the address of
-    /// the node's own proxy, and `{peers}` the addresses of all, separated by commas.
+    /// Each node gets a proxy in front of this port. In the [options](Self::options), `{peer}`
+    /// becomes the address of the node's own proxy, and `{peers}` the addresses of all, separated
+    /// by commas.
     pub fn peers(mut self, nodes: usize, option: &'static str) -> Self {
         self.nodes = nodes;
         self.peer_port = Some(option);
@@ -195,7 +200,8 @@ impl Description {
         self
     }
 
-    /// Sets the time within which the system responds to every request. The default is 30 s, as in `common`.
+    /// Sets the time within which the system responds to every request. The default is 30 s, as in
+    /// `common`.
     pub fn deadline(mut self, deadline: Duration) -> Self {
         self.deadline = deadline;
         self
@@ -208,7 +214,8 @@ impl Description {
         self
     }
 
-    /// Sets the threshold for the median latency of each request of the probe during an attack. The default is 300 ms.
+    /// Sets the threshold for the median latency of each request of the probe during an attack. The
+    /// default is 300 ms.
     ///
     /// It applies only to optimized builds. For unoptimized ones, the threshold is 10 s.
     pub fn latency(mut self, latency: Duration) -> Self {
@@ -230,13 +237,15 @@ impl Description {
         self
     }
 
-    /// Sets how many bytes one client and the probe together can store during an attack. The default is 1 MB.
+    /// Sets how many bytes one client and the probe together can store during an attack. The
+    /// default is 1 MB.
     pub fn quota(mut self, bytes: u64) -> Self {
         self.quota = bytes;
         self
     }
 
-    /// Sets a shell script that creates the files that the README expects its reader to have, such as `cat.mp4`.
+    /// Sets a shell script that creates the files that the README expects its reader to have, such
+    /// as `cat.mp4`.
     pub fn readme_setup(mut self, script: &str) -> Self {
         script.clone_into(&mut self.readme_setup);
         self

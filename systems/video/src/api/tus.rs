@@ -1,4 +1,5 @@
-//! Resumable uploads: [tus 1.0](https://tus.io/protocols/resumable-upload), with creation and termination.
+//! Resumable uploads: [tus 1.0](https://tus.io/protocols/resumable-upload), with creation and
+//! termination.
 
 use std::sync::Arc;
 

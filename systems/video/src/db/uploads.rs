@@ -62,7 +62,8 @@ pub(crate) async fn find(db: &Db, video: &VideoId, owner: &UserName) -> Result<O
     .await
 }
 
-/// Appends the part from `start` to `end`. Returns false if the upload is deleted, or no longer ends at `start`.
+/// Appends the part from `start` to `end`. Returns false if the upload is deleted, or no longer
+/// ends at `start`.
 pub(crate) async fn append(
     tx: &mut Tx,
     video: &VideoId,

@@ -1,4 +1,5 @@
-//! The filters that turn any original into progressive SDR frames at a constant rate, and audio without gaps.
+//! The filters that turn any original into progressive SDR frames at a constant rate, and audio
+//! without gaps.
 
 use super::source::{Source, Track, Transfer};
 use crate::media::Rendition;

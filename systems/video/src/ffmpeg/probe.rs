@@ -215,7 +215,8 @@ fn stated_seconds(format: &Value, video: &Value) -> Option<f64> {
 /// Returns whether the original is a WMV file that is smaller than its header says. ffmpeg does not
 /// report that.
 async fn is_truncated_wmv(directory: &Path) -> io::Result<bool> {
-    // The GUIDs of the Header Object and the File Properties Object, from the ASF specification, 3.1 and 3.2.
+    // The GUIDs of the Header Object and the File Properties Object, from the ASF specification,
+    // 3.1 and 3.2.
     const HEADER: [u8; 16] = 0x3026_b275_8e66_cf11_a6d9_00aa_0062_ce6c_u128.to_be_bytes();
     const PROPERTIES: [u8; 16] = 0xa1dc_ab8c_47a9_cf11_8ee4_00c0_0c20_5365_u128.to_be_bytes();
 

@@ -53,7 +53,8 @@ pub(super) async fn scan(
 }
 
 impl Scan {
-    /// Reads a line such as `#tb 0: 1/1000`, or a packet: stream, DTS, PTS, duration, size, checksum, and `F=FLAGS`.
+    /// Reads a line such as `#tb 0: 1/1000`, or a packet: stream, DTS, PTS, duration, size,
+    /// checksum, and `F=FLAGS`.
     fn read(&mut self, line: &str) -> Option<()> {
         if let Some(line) = line.strip_prefix("#tb ") {
             let (stream, time_base) = line.split_once(": ")?;

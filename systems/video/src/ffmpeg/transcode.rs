@@ -1,4 +1,5 @@
-//! Decodes the original once, and writes all renditions and tracks. The thumbnails come from the smallest rendition.
+//! Decodes the original once, and writes all renditions and tracks. The thumbnails come from the
+//! smallest rendition.
 
 use std::path::Path;
 

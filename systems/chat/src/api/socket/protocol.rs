@@ -1,5 +1,5 @@
-//! The [protocol of Centrifugo](https://centrifugal.dev/docs/transports/client_protocol): a frame contains lines of
-//! JSON, and `{}` is both the ping of the server and the pong of the client.
+//! The [protocol of Centrifugo](https://centrifugal.dev/docs/transports/client_protocol): a frame
+//! contains lines of JSON, and `{}` is both the ping of the server and the pong of the client.
 
 use std::fmt;
 

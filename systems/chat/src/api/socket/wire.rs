@@ -46,7 +46,8 @@ impl Wire {
         Ok(Some(line))
     }
 
-    /// Parses the next line of the current frame, and takes it unless `parse` returns `None`. Never waits.
+    /// Parses the next line of the current frame, and takes it unless `parse` returns `None`. Never
+    /// waits.
     pub(super) fn take_line_if<T>(&mut self, parse: impl FnOnce(&str) -> Option<T>) -> Option<T> {
         let line = self.peek_line();
         let parsed = parse(line)?;

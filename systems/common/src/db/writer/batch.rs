@@ -14,8 +14,8 @@ pub(super) struct Batch {
     connection: Option<Connection>,
     /// Whether a transaction has writes that are not committed.
     is_open: bool,
-    /// Whether the savepoint of the last write still exists. The next write or the commit releases it, which saves a
-    /// handoff to SQLite's thread.
+    /// Whether the savepoint of the last write still exists. The next write or the commit releases
+    /// it, which saves a handoff to SQLite's thread.
     has_savepoint: bool,
     subscribers: Vec<oneshot::Sender<Result<(), DbError>>>,
 }

@@ -68,8 +68,8 @@ impl Client {
         params.get("client_id").and_then(Self::from_id).ok_or(UNKNOWN)
     }
 
-    /// Authenticates the app, and returns it with its secret. The credentials are in the parameters or in
-    /// `Authorization`.
+    /// Authenticates the app, and returns it with its secret. The credentials are in the parameters
+    /// or in `Authorization`.
     pub(super) fn authenticate(params: &Params, headers: &HeaderMap) -> Result<(Self, String)> {
         let basic =
             credentials(headers, "basic").and_then(|pair| BASE64_STANDARD.decode(pair).ok());

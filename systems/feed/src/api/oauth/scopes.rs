@@ -1,4 +1,5 @@
-//! Mastodon's [scopes](https://docs.joinmastodon.org/api/oauth-scopes/), such as `read` or `write:favourites`.
+//! Mastodon's [scopes](https://docs.joinmastodon.org/api/oauth-scopes/), such as `read` or
+//! `write:favourites`.
 
 use std::fmt;
 

@@ -11,7 +11,8 @@ use crate::error::{Error, Result};
 use crate::ids::LockToken;
 use crate::path::FilePath;
 
-/// ownCloud's header for the modification time of a file, which rclone needs to sync in both directions.
+/// ownCloud's header for the modification time of a file, which rclone needs to sync in both
+/// directions.
 pub(super) const MTIME: &str = "x-oc-mtime";
 
 /// The longest timeout that we grant for a lock. Locks must expire, because their client may have

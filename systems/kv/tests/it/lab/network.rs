@@ -1,5 +1,5 @@
-//! A router in a private network namespace, and one more namespace for each node. The router drops packets
-//! silently, so TCP behaves as it does with a broken cable.
+//! A router in a private network namespace, and one more namespace for each node. The router drops
+//! packets silently, so TCP behaves as it does with a broken cable.
 
 use std::process::Command;
 

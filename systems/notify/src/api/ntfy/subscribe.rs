@@ -125,8 +125,8 @@ fn parse_since(since: &str) -> Result<Since> {
     }
 }
 
-/// Returns the messages of a reader. A poll ends with the last one, or with an error. A stream waits for new messages,
-/// and retries transient errors.
+/// Returns the messages of a reader. A poll ends with the last one, or with an error. A stream
+/// waits for new messages, and retries transient errors.
 fn pages(reader: Reader, is_poll: bool) -> impl Stream<Item = Result<Vec<Delivery>, DbError>> {
     // The response body is read after the handler has returned, so carry the client along. Its
     // database reads then still count against that client's share.
