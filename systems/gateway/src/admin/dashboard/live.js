@@ -1,174 +1,261 @@
-// Receives samples as server-sent events and shows them.
-const samples = [];
-let arrived = 0;
+// Starts the dashboard. It receives samples of the gateway's counters as server-sent events,
+// computes rates and latencies from them, and keeps the page up to date.
+//
+// The page's URL can have these parameters:
+// - `theme=dark` or `theme=light` selects a theme.
+// - `why=ID` explains a request.
+// - `samples=8` disconnects after 8 samples. This is for screenshots and tests, because a headless
+//   browser waits until the page has no open requests.
+//
+// Defines nothing for other files.
+// Uses: `$` and `cloneTemplate` from the shared helpers; most helpers from page.js;
+// `CHART_SPAN_MS`, `SAMPLE_INTERVAL_MS`, `palette`, `readPalette`, and `drawChart` from paint.js;
+// and all that flow.js, why.js, and upstreams.js define.
 
-// Returns a latency quantile in milliseconds. Like Prometheus, it assumes that the latencies within
-// a bucket are spread evenly.
-function quantile(limits, counts, share) {
-  let rank = share * counts.reduce((sum, count) => sum + count);
-  for (const [i, count] of counts.entries()) {
-    if (count && rank <= count)
-      return mix(limits[i - 1] ?? 0, limits[i] ?? limits[i - 1], rank / count) * 1000;
+// Latencies and failure counts cover the last ten seconds, which is this many samples.
+const RECENT_SAMPLE_COUNT = 10_000 / SAMPLE_INTERVAL_MS;
+// Keep a little more than the charts show, so that their curves reach the left edge.
+const HISTORY_MS = CHART_SPAN_MS + 2000;
+// The charts stop scrolling if no sample arrives for this long.
+const MAX_SCROLL_WITHOUT_SAMPLE_MS = 1500;
+// After a pause, such as in a hidden tab, the animation advances by at most this much.
+const MAX_FRAME_SECONDS = 0.1;
+
+const parameters = new URLSearchParams(location.search);
+const prefersReducedMotion = matchMedia("(prefers-reduced-motion: reduce)").matches;
+
+const samples = [];
+let lastArrivalTime = 0;
+let lastFrameTime = 0;
+let lastPaintTime = -Infinity;
+
+// Returns a quantile of a latency histogram in milliseconds, or `undefined` if the histogram is
+// empty. Like Prometheus, this assumes that the latencies within a bucket are spread evenly.
+function estimateQuantile(bucketLimits, counts, quantile) {
+  let rank = quantile * sum(counts);
+  for (const [index, count] of counts.entries()) {
+    if (count && rank <= count) {
+      const lowerLimit = bucketLimits[index - 1] ?? 0;
+      // The last bucket has no upper limit, so use its lower limit for all of its latencies.
+      const upperLimit = bucketLimits[index] ?? lowerLimit;
+      return interpolate(lowerLimit, upperLimit, rank / count) * 1000;
+    }
     rank -= count;
   }
 }
 
-// Stores a sample, and derives figures from its counters: rates since the previous sample, and
-// latencies and recent failures over the last ten seconds.
-function take(sample) {
-  const last = samples.at(-1) ?? sample;
-  const old = samples.at(-20);
-  const seconds = Math.max(sample.at - last.at, 1) / 1000;
-  const measure = (entry, recent) =>
-    Object.assign(entry, {
-      recent,
-      p50: quantile(sample.limits, recent, 0.5),
-      p99: quantile(sample.limits, recent, 0.99),
-    });
-  for (const list of ["upstreams", "routes"])
-    for (const entry of sample[list]) {
-      const callsOf = (sample) => sample?.[list].find((other) => other.id === entry.id)?.calls;
-      const { calls } = entry;
-      const before = callsOf(last) ?? calls;
-      const start = callsOf(old);
-      entry.rate = (calls.requests - before.requests) / seconds;
-      entry.failed = (calls.failures - before.failures) / seconds;
-      entry.recentFailures = Math.max(0, calls.failures - (start?.failures ?? 0));
-      // Never show fewer requests than failures. A response can fail long after its request was
-      // counted, so the last ten seconds may contain only the failure.
-      entry.recentRequests = Math.max(
-        entry.recentFailures,
-        calls.requests - (start?.requests ?? 0),
-      );
-      measure(
-        entry,
-        calls.latencies.map((count, i) => count - (start?.latencies[i] ?? 0)),
-      );
-    }
-  sample.allowed = (sample.requests.allowed - last.requests.allowed) / seconds;
-  sample.denied = (sample.requests.denied - last.requests.denied) / seconds;
-  // Take the failures from the routes, which count a request only after all retries. Take the
-  // latencies from the upstreams, because a route's quick refusals would hide slow responses.
-  sample.failed = total(sample.routes, (route) => route.failed);
-  measure(
-    sample,
-    sample.limits
-      .concat(0)
-      .map((_, i) => total(sample.upstreams, (upstream) => upstream.recent[i])),
+function addLatencies(entry, bucketLimits, recentLatencies) {
+  entry.recentLatencies = recentLatencies;
+  entry.p50 = estimateQuantile(bucketLimits, recentLatencies, 0.5);
+  entry.p99 = estimateQuantile(bucketLimits, recentLatencies, 0.99);
+}
+
+// Adds the requests and the failures per second to an upstream or a route.
+function addRates(entry, previousCalls, seconds) {
+  entry.rate = (entry.calls.requests - previousCalls.requests) / seconds;
+  entry.failed = (entry.calls.failures - previousCalls.failures) / seconds;
+}
+
+// Adds the figures of the last ten seconds to an upstream or a route. `oldCalls` has its counters
+// from ten seconds ago. If there are none, everything that it has counted so far is included.
+function addRecentFigures(entry, oldCalls, bucketLimits) {
+  const { requests, failures, latencies } = entry.calls;
+  entry.recentFailures = Math.max(0, failures - (oldCalls?.failures ?? 0));
+  // Never show fewer requests than failures. A response can fail long after its request was
+  // counted, so the last ten seconds may contain only the failure.
+  entry.recentRequests = Math.max(entry.recentFailures, requests - (oldCalls?.requests ?? 0));
+
+  const recent = latencies.map((count, bucket) => count - (oldCalls?.latencies[bucket] ?? 0));
+  addLatencies(entry, bucketLimits, recent);
+}
+
+// Adds the figures for the gateway as a whole to a sample.
+function addTotals(sample, previous, seconds) {
+  sample.allowed = (sample.requests.allowed - previous.requests.allowed) / seconds;
+  sample.denied = (sample.requests.denied - previous.requests.denied) / seconds;
+
+  // Take the failures from the routes, which count a request only after all retries.
+  sample.failed = sum(sample.routes.map((route) => route.failed));
+
+  // Take the latencies from the upstreams, because a route's quick refusals would hide slow
+  // responses.
+  const bucketCount = sample.limits.length + 1;
+  const latencies = Array.from({ length: bucketCount }, (_, bucket) =>
+    sum(sample.upstreams.map((upstream) => upstream.recentLatencies[bucket])),
   );
+  addLatencies(sample, sample.limits, latencies);
+}
+
+// Stores a sample, and derives figures from its counters: rates since the previous sample, and
+// latencies and failures over the last ten seconds.
+function addSample(sample) {
+  const previous = samples.at(-1) ?? sample;
+  const old = samples.at(-RECENT_SAMPLE_COUNT);
+  const seconds = Math.max(sample.at - previous.at, 1) / 1000;
+
+  for (const listName of ["upstreams", "routes"]) {
+    for (const entry of sample[listName]) {
+      const callsIn = (earlier) => earlier?.[listName].find(({ id }) => id === entry.id)?.calls;
+      addRates(entry, callsIn(previous) ?? entry.calls, seconds);
+      addRecentFigures(entry, callsIn(old), sample.limits);
+    }
+  }
+  addTotals(sample, previous, seconds);
+
   samples.push(sample);
-  while (sample.at - samples[0].at > SPAN + 2000) samples.shift();
-  arrived = performance.now();
+  while (sample.at - samples[0].at > HISTORY_MS) samples.shift();
+  lastArrivalTime = performance.now();
 }
 
-function about({ version, at, reloaded_at, reload_failed }) {
-  const minutes = Math.floor(at / 60_000);
+function renderRequestCount({ requests, clients }) {
+  $("since").textContent = `${formatCount(requests.allowed + requests.denied)} requests`;
+
+  // With Redis or without a rate limit, the gateway does not count its clients and reports 0.
+  if (!clients) return;
+  $("since").append(` · ${formatCount(clients)} ${clients === 1 ? "client" : "clients"}`);
+}
+
+// Returns the color that shows the upstreams' health in the logo. If all of them are healthy, the
+// color is empty, so that the style sheet's color applies.
+function colorOfLogo(upstreams) {
+  if (!upstreams.some(isHealthy)) return "var(--fail)";
+  if (!upstreams.every(isHealthy)) return "var(--deny)";
+  return "";
+}
+
+// Shows the buttons that control the demo's traffic. Outside the demo, `level` is `null`.
+function renderTrafficButtons(level) {
+  $("traffic").hidden = !level;
+  for (const button of $("traffic").querySelectorAll("button")) {
+    button.setAttribute("aria-pressed", button.textContent === level);
+  }
+}
+
+function createRouteRow(route) {
+  const breaker = route.breaker ?? "closed";
+  return fillFields(cloneTemplate("route"), {
+    ...route,
+    in_flight: `${route.in_flight}`,
+    breaker: breaker === "closed" ? "" : `breaker ${humanize(breaker)}`,
+  });
+}
+
+function formatUptime(milliseconds) {
+  const minutes = Math.floor(milliseconds / 60_000);
   const hours = Math.floor(minutes / 60);
-  const uptime =
-    hours >= 48
-      ? `${Math.floor(hours / 24)} days`
-      : hours
-        ? `${hours} h ${minutes % 60} min`
-        : `${minutes} min`;
-  const reload = reload_failed
-    ? "the last reload failed, see the log"
-    : reloaded_at
-      ? `reloaded ${moment(reloaded_at)}`
-      : "not reloaded";
-  $("about").textContent = `version ${version} · up ${uptime} · ${reload}`;
-  $("about").className = reload_failed ? "error" : "";
+  if (hours >= 48) return `${Math.floor(hours / 24)} days`;
+  if (hours >= 1) return `${hours} h ${minutes % 60} min`;
+  return `${minutes} min`;
 }
 
-function render() {
+function describeLastReload({ reload_failed, reloaded_at }) {
+  if (reload_failed) return "the last reload failed, see the log";
+  if (reloaded_at) return `reloaded ${formatTime(reloaded_at)}`;
+  return "not reloaded";
+}
+
+function renderFooter(sample) {
+  const uptime = formatUptime(sample.at);
+  const reload = describeLastReload(sample);
+  $("about").textContent = `version ${sample.version} · up ${uptime} · ${reload}`;
+  $("about").className = sample.reload_failed ? "error" : "";
+}
+
+// Updates everything except the canvases, which `drawFrame` paints.
+function renderLatestSample() {
   const sample = samples.at(-1);
   if (!sample) return;
-  const { requests, clients, upstreams, routes, traffic } = sample;
-  fill($("figures"), sample);
-  $("since").textContent = `${(requests.allowed + requests.denied).toLocaleString("en")} requests`;
-  // With Redis or without a limit, the gateway does not count its clients.
-  if (clients)
-    $("since").append(` · ${clients.toLocaleString("en")} client${clients === 1 ? "" : "s"}`);
-  $("mark").style.stroke =
-    upstreams.length && upstreams.every(takes)
-      ? ""
-      : upstreams.some(takes)
-        ? "var(--deny)"
-        : "var(--fail)";
-  $("traffic").hidden = !traffic;
-  for (const button of $("traffic").querySelectorAll("button"))
-    button.setAttribute("aria-pressed", button.textContent === traffic);
-  $("routes").replaceChildren(
-    ...routes.map((route) =>
-      fill(cloneTemplate("route"), {
-        ...route,
-        in_flight: `${route.in_flight}`,
-        breaker: (route.breaker ?? "closed") === "closed" ? "" : `breaker ${plain(route.breaker)}`,
-      }),
-    ),
-  );
-  sample.ends = showUpstreams(upstreams);
-  showReasons(sample);
-  about(sample);
+
+  fillFields($("figures"), sample);
+  renderRequestCount(sample);
+  $("mark").style.stroke = colorOfLogo(sample.upstreams);
+  renderTrafficButtons(sample.traffic);
+  $("routes").replaceChildren(...sample.routes.map(createRouteRow));
+  renderUpstreams(sample.upstreams);
+  sample.targets = chooseFlowTargets(sample.upstreams);
+  renderErrors(sample.errors);
+  renderRefusals(sample.refused);
+  renderFooter(sample);
 }
 
-let before = 0;
-let painted = -Infinity;
-const still = matchMedia("(prefers-reduced-motion: reduce)").matches;
-function frame(time) {
-  requestAnimationFrame(frame);
-  const passed = Math.min((time - before) / 1000, 0.1);
-  const sample = samples.at(-1);
-  before = time;
-  // If the user prefers reduced motion, repaint only as often as samples arrive.
-  if (!sample || (still && time - painted < 500)) return;
-  painted = time;
-  const now = sample.at + Math.min(performance.now() - arrived, 1500) - 500;
-  flow($("flow"), sample, passed, still);
-  chart($("rates"), now, samples, [
-    { of: (s) => s.allowed, color: tint.pass, depth: 0.32 },
-    { of: (s) => s.denied, color: tint.deny, depth: 0.22 },
-    { of: (s) => s.failed, color: tint.fail },
+function drawCharts(latest) {
+  // The charts scroll on between samples. They lag one interval behind, so that the curves reach
+  // the right edge until the next sample arrives.
+  const sinceArrival = Math.min(performance.now() - lastArrivalTime, MAX_SCROLL_WITHOUT_SAMPLE_MS);
+  const now = latest.at + sinceArrival - SAMPLE_INTERVAL_MS;
+
+  drawChart($("rates"), now, samples, [
+    { getValue: (sample) => sample.allowed, color: palette.pass, fillOpacity: 0.32 },
+    { getValue: (sample) => sample.denied, color: palette.deny, fillOpacity: 0.22 },
+    { getValue: (sample) => sample.failed, color: palette.fail },
   ]);
-  if (sample.upstreams.length < MANY)
-    sample.upstreams.forEach(({ id }) => drawHistory(id, now, samples));
+
+  // With many upstreams, the style sheet hides their charts.
+  if (latest.upstreams.length >= MANY_UPSTREAMS) return;
+  for (const { id } of latest.upstreams) drawUpstreamCharts(id, now, samples);
 }
 
-$("theme").onclick = () => {
-  const dark = getComputedStyle(document.documentElement).colorScheme.includes("dark");
-  const theme = dark ? "light" : "dark";
+function drawFrame(time) {
+  requestAnimationFrame(drawFrame);
+  const seconds = Math.min((time - lastFrameTime) / 1000, MAX_FRAME_SECONDS);
+  lastFrameTime = time;
+
+  const latest = samples.at(-1);
+  if (!latest) return;
+
+  // If the user prefers reduced motion, repaint only as often as samples arrive.
+  if (prefersReducedMotion && time - lastPaintTime < SAMPLE_INTERVAL_MS) return;
+  lastPaintTime = time;
+
+  drawFlow($("flow"), latest, seconds, { withDots: !prefersReducedMotion });
+  drawCharts(latest);
+}
+
+function toggleTheme() {
+  const isDark = getComputedStyle(document.documentElement).colorScheme.includes("dark");
+  const theme = isDark ? "light" : "dark";
   document.documentElement.dataset.theme = theme;
   // Store the theme in the URL, so that it survives a reload.
   history.replaceState(null, "", `?theme=${theme}${location.hash}`);
-  readTint();
-};
-matchMedia("(prefers-color-scheme: dark)").addEventListener("change", readTint);
-for (const button of $("traffic").querySelectorAll("button"))
-  button.onclick = () => ask("POST", `traffic/${button.textContent}`);
-
-function live(on) {
-  $("live").dataset.on = on;
-  $("live").textContent = on ? "live" : "connection lost, reconnecting";
+  readPalette();
 }
-// `?theme=dark` selects a theme, and `?why=ID` explains a request.
-// `?samples=8` stops after 8 samples, for pictures and tests, because a
-// headless browser waits until the page has no open requests.
-const asked = new URLSearchParams(location.search);
-let wanted = Number(asked.get("samples"));
-const source = new EventSource("events");
-source.addEventListener("history", (event) => {
-  samples.length = 0;
-  JSON.parse(event.data).forEach(take);
-  live(true);
-  render();
-});
-source.addEventListener("sample", (event) => {
-  take(JSON.parse(event.data));
-  render();
-  if (--wanted === 0) source.close();
-});
-source.onerror = () => live(false);
 
-if (asked.has("theme")) document.documentElement.dataset.theme = asked.get("theme");
-if (asked.has("why")) explain(asked.get("why"));
-readTint();
-requestAnimationFrame(frame);
+function renderConnection(isConnected) {
+  $("live").dataset.on = isConnected;
+  $("live").textContent = isConnected ? "live" : "connection lost, reconnecting";
+}
+
+function subscribeToSamples() {
+  const sampleLimit = Number(parameters.get("samples"));
+  let receivedCount = 0;
+  const events = new EventSource("events");
+
+  // Each connection begins with the gateway's recent samples, which replace those that we have.
+  events.addEventListener("history", (event) => {
+    samples.length = 0;
+    JSON.parse(event.data).forEach(addSample);
+    renderConnection(true);
+    renderLatestSample();
+  });
+
+  events.addEventListener("sample", (event) => {
+    addSample(JSON.parse(event.data));
+    renderLatestSample();
+    receivedCount++;
+    if (receivedCount === sampleLimit) events.close();
+  });
+
+  events.onerror = () => renderConnection(false);
+}
+
+$("theme").onclick = toggleTheme;
+matchMedia("(prefers-color-scheme: dark)").addEventListener("change", readPalette);
+for (const button of $("traffic").querySelectorAll("button")) {
+  button.onclick = () => callAdminApi("POST", `traffic/${button.textContent}`);
+}
+
+subscribeToSamples();
+if (parameters.has("theme")) document.documentElement.dataset.theme = parameters.get("theme");
+if (parameters.has("why")) explainRequest(parameters.get("why"));
+readPalette();
+requestAnimationFrame(drawFrame);

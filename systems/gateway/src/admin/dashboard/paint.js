@@ -1,166 +1,234 @@
-// Draws charts of the last two minutes.
-const SPAN = 120_000;
-const tint = {};
-function readTint() {
+// Draws charts of the last two minutes on canvases. Positions and sizes are in CSS pixels.
+//
+// Defines: `CHART_SPAN_MS`, `SAMPLE_INTERVAL_MS`, `FONT_FAMILY`, `palette`, `readPalette`,
+// `mixColors`, `withOpacity`, `prepareCanvas`, `fillCircle`, `drawChart`, and `drawTimeline`.
+// Uses: `interpolate` and `formatNumber` from page.js.
+
+const CHART_SPAN_MS = 120_000;
+// This must match `INTERVAL` in dashboard.rs.
+const SAMPLE_INTERVAL_MS = 500;
+const FONT_FAMILY = "Inter, system-ui, sans-serif";
+
+// The scale of a chart aims at this multiple of the highest value, to leave some room above it.
+const SCALE_HEADROOM = 1.12;
+// The fraction of the remaining distance to its target that the scale covers in each frame.
+const SCALE_EASING = 0.08;
+
+const TIME_LABELS = [
+  { text: "2 min ago", ageMs: CHART_SPAN_MS, align: "left" },
+  { text: "1 min", ageMs: CHART_SPAN_MS / 2, align: "center" },
+  { text: "now", ageMs: 0, align: "right" },
+];
+
+const NEUTRAL_COLOR_NAMES = ["ground", "stone", "edge", "ink", "soft", "faint"];
+const SIGNAL_COLOR_NAMES = ["pass", "deny", "fail", "drain", "slow"];
+
+// A canvas cannot use CSS variables, so `readPalette` copies the current theme's colors to here.
+const palette = {};
+
+function readPalette() {
   const style = getComputedStyle(document.documentElement);
-  for (const name of [
-    "ground",
-    "stone",
-    "edge",
-    "ink",
-    "soft",
-    "faint",
-    "pass",
-    "deny",
-    "fail",
-    "drain",
-    "slow",
-  ])
-    tint[name] = style.getPropertyValue("--" + name).trim();
-}
-const sheer = (color, share) =>
-  `color-mix(in srgb, ${color} ${Math.round(share * 100)}%, transparent)`;
-
-function fit(canvas) {
-  const ratio = window.devicePixelRatio || 1;
-  const box = canvas.getBoundingClientRect();
-  const width = Math.round(box.width * ratio);
-  const height = Math.round(box.height * ratio);
-  if (canvas.width !== width || canvas.height !== height) {
-    canvas.width = width;
-    canvas.height = height;
+  for (const name of [...NEUTRAL_COLOR_NAMES, ...SIGNAL_COLOR_NAMES]) {
+    palette[name] = style.getPropertyValue(`--${name}`).trim();
   }
-  const pen = canvas.getContext("2d");
-  pen.setTransform(ratio, 0, 0, ratio, 0, 0);
-  pen.clearRect(0, 0, box.width, box.height);
-  return { pen, width: box.width, height: box.height };
 }
 
-// Draws a smooth curve through the midpoints between data points. It does not overshoot, so rates
-// never look negative.
-function trace(pen, points) {
-  pen.moveTo(points[0][0], points[0][1]);
-  for (let i = 1; i < points.length - 1; i++) {
-    const [x, y] = points[i];
-    const [nx, ny] = points[i + 1];
-    pen.quadraticCurveTo(x, y, (x + nx) / 2, (y + ny) / 2);
+function mixColors(color, fraction, background) {
+  return `color-mix(in srgb, ${color} ${Math.round(fraction * 100)}%, ${background})`;
+}
+
+const withOpacity = (color, opacity) => mixColors(color, opacity, "transparent");
+
+// Clears a canvas, and matches its resolution to the screen's, so that drawings are sharp. Returns
+// the drawing context and the canvas's size, which both use CSS pixels.
+function prepareCanvas(canvas) {
+  const pixelRatio = window.devicePixelRatio || 1;
+  const { width, height } = canvas.getBoundingClientRect();
+  const deviceWidth = Math.round(width * pixelRatio);
+  const deviceHeight = Math.round(height * pixelRatio);
+  if (canvas.width !== deviceWidth || canvas.height !== deviceHeight) {
+    canvas.width = deviceWidth;
+    canvas.height = deviceHeight;
   }
-  const last = points[points.length - 1];
-  pen.lineTo(last[0], last[1]);
+
+  const context = canvas.getContext("2d");
+  context.setTransform(pixelRatio, 0, 0, pixelRatio, 0, 0);
+  context.clearRect(0, 0, width, height);
+  return { context, width, height };
 }
 
-function curve(pen, points, color, floor, depth) {
-  if (points.length < 2) return;
-  if (depth) {
-    const fade = pen.createLinearGradient(0, Math.min(...points.map((p) => p[1])), 0, floor);
-    fade.addColorStop(0, sheer(color, depth));
-    fade.addColorStop(1, sheer(color, 0.02));
-    pen.beginPath();
-    trace(pen, points);
-    pen.lineTo(points[points.length - 1][0], floor);
-    pen.lineTo(points[0][0], floor);
-    pen.fillStyle = fade;
-    pen.fill();
+function fillCircle(context, x, y, radius, color) {
+  context.beginPath();
+  context.arc(x, y, radius, 0, 2 * Math.PI);
+  context.fillStyle = color;
+  context.fill();
+}
+
+// Starts a path with a smooth curve through the midpoints between data points. Such a curve does
+// not overshoot, so rates never look negative.
+function beginSmoothPath(context, points) {
+  context.beginPath();
+  context.moveTo(points[0].x, points[0].y);
+  for (let index = 1; index < points.length - 1; index++) {
+    const { x, y } = points[index];
+    const next = points[index + 1];
+    context.quadraticCurveTo(x, y, (x + next.x) / 2, (y + next.y) / 2);
   }
-  pen.beginPath();
-  trace(pen, points);
-  pen.strokeStyle = color;
-  pen.lineWidth = 1.8;
-  pen.lineJoin = "round";
-  pen.stroke();
+  context.lineTo(points.at(-1).x, points.at(-1).y);
 }
 
-// The scale follows the data gradually. Its steps are 1, 2, or 5 times a power of ten.
-const tops = new WeakMap();
-function top(canvas, wanted) {
-  const before = tops.get(canvas) ?? wanted;
-  const now = before + (wanted - before) * 0.08;
-  tops.set(canvas, now);
-  return now;
-}
-function step(high) {
-  const raw = high / 3;
-  const unit = 10 ** Math.floor(Math.log10(raw));
-  return [1, 2, 5, 10].map((m) => m * unit).find((s) => s >= raw);
+function strokeCurve(context, points, color) {
+  beginSmoothPath(context, points);
+  context.strokeStyle = color;
+  context.lineWidth = 1.8;
+  context.lineJoin = "round";
+  context.stroke();
 }
 
-function chart(canvas, now, samples, series, { labels = true, least = 10, unit = "" } = {}) {
-  const { pen, width, height } = fit(canvas);
-  const left = labels ? 42 : 4;
+// Fills the area between a curve and `bottom` with a color that fades out toward the bottom.
+function fillUnderCurve(context, points, bottom, color, opacity) {
+  const top = Math.min(...points.map((point) => point.y));
+  const gradient = context.createLinearGradient(0, top, 0, bottom);
+  gradient.addColorStop(0, withOpacity(color, opacity));
+  gradient.addColorStop(1, withOpacity(color, 0.02));
+
+  beginSmoothPath(context, points);
+  context.lineTo(points.at(-1).x, bottom);
+  context.lineTo(points[0].x, bottom);
+  context.fillStyle = gradient;
+  context.fill();
+}
+
+const scaleMaxByCanvas = new WeakMap();
+
+// Moves the top of a chart's scale a little toward `target`, and returns the new top. The scale
+// changes gradually so that the chart does not jump when a spike appears or scrolls out of view.
+function easeScaleMax(canvas, target) {
+  const previous = scaleMaxByCanvas.get(canvas) ?? target;
+  const scaleMax = interpolate(previous, target, SCALE_EASING);
+  scaleMaxByCanvas.set(canvas, scaleMax);
+  return scaleMax;
+}
+
+// Returns the distance between grid lines. It is 1, 2, or 5 times a power of ten, and large enough
+// that at most three steps fit on the scale.
+function chooseGridStep(scaleMax) {
+  const minStep = scaleMax / 3;
+  const powerOfTen = 10 ** Math.floor(Math.log10(minStep));
+  return [1, 2, 5, 10].map((factor) => factor * powerOfTen).find((step) => step >= minStep);
+}
+
+// Returns the edges of the area in which a chart's curves are drawn, and the functions that convert
+// a time and a value to a position in that area.
+function layOutPlot({ width, height, hasAxes, now, scaleMax }) {
+  const left = hasAxes ? 42 : 4;
   const right = width - 4;
-  const floor = height - (labels ? 18 : 3);
-  const head = 8;
-  const highest = Math.max(
-    least,
-    ...samples.map((s) => Math.max(...series.map((l) => l.of(s) ?? 0))),
-  );
-  const high = top(canvas, highest * 1.12);
-  const x = (at) => right - ((now - at) / SPAN) * (right - left);
-  const y = (v) => floor - Math.min(v / high, 1.05) * (floor - head);
-  pen.font = "11px Inter, system-ui, sans-serif";
-  pen.lineWidth = 1;
-  if (labels) {
-    pen.strokeStyle = tint.edge;
-    pen.fillStyle = tint.soft;
-    pen.textAlign = "right";
-    pen.textBaseline = "middle";
-    for (let v = 0, s = step(high); v <= high; v += s) {
-      const at = Math.round(y(v)) + 0.5;
-      pen.beginPath();
-      pen.moveTo(left, at);
-      pen.lineTo(right, at);
-      pen.stroke();
-      pen.fillText(v.toLocaleString("en") + unit, left - 7, at);
-    }
-    pen.textBaseline = "alphabetic";
-    for (const [text, ago, side] of [
-      ["2 min ago", SPAN, "left"],
-      ["1 min", SPAN / 2, "center"],
-      ["now", 0, "right"],
-    ]) {
-      pen.textAlign = side;
-      pen.fillText(text, x(now - ago), height - 3);
-    }
-  } else if (samples.some((s) => series.some((l) => l.of(s) != null))) {
-    pen.fillStyle = tint.soft;
-    pen.textAlign = "left";
-    pen.textBaseline = "top";
-    pen.fillText(show(highest) + unit, left, 0);
-  }
-  pen.save();
-  pen.beginPath();
-  pen.rect(left, 0, right - left, floor + 1);
-  pen.clip();
-  for (const line of series) {
-    const points = samples.filter((s) => line.of(s) != null).map((s) => [x(s.at), y(line.of(s))]);
-    curve(pen, points, line.color, floor, line.depth);
-    const end = points[points.length - 1];
-    if (end) {
-      pen.beginPath();
-      pen.arc(Math.min(end[0], right - 3), end[1], 3, 0, 7);
-      pen.fillStyle = line.color;
-      pen.fill();
-    }
-  }
-  pen.restore();
+  const top = 8;
+  const bottom = height - (hasAxes ? 18 : 3);
+
+  const xOf = (time) => right - ((now - time) / CHART_SPAN_MS) * (right - left);
+  // While the scale catches up with a spike, limit the curve to just above the top of the scale.
+  const yOf = (value) => bottom - Math.min(value / scaleMax, 1.05) * (bottom - top);
+  return { left, right, bottom, scaleMax, xOf, yOf };
 }
 
-// Draws a timeline. Consecutive samples of the same color become one rectangle, so that no seams
-// show.
-function strip(canvas, now, samples, colorOf) {
-  const { pen, width, height } = fit(canvas);
-  const x = (at) => width - ((now - at) / SPAN) * width;
-  for (let i = 0, end; i < samples.length; i = end) {
-    const color = colorOf(samples[i]);
-    for (end = i + 1; end < samples.length && colorOf(samples[end]) === color; end++);
-    const to = x(samples[end]?.at ?? now + 500);
-    pen.fillStyle = color;
-    pen.fillRect(x(samples[i].at), 0, to - x(samples[i].at), height);
+function drawValueAxis(context, plot, unit) {
+  context.strokeStyle = palette.edge;
+  context.fillStyle = palette.soft;
+  context.textAlign = "right";
+  context.textBaseline = "middle";
+
+  const step = chooseGridStep(plot.scaleMax);
+  for (let value = 0; value <= plot.scaleMax; value += step) {
+    // Center the line on a row of pixels, because it would be blurred between two rows.
+    const y = Math.round(plot.yOf(value)) + 0.5;
+    context.beginPath();
+    context.moveTo(plot.left, y);
+    context.lineTo(plot.right, y);
+    context.stroke();
+    context.fillText(value.toLocaleString("en") + unit, plot.left - 7, y);
   }
 }
 
-function show(figure) {
-  if (figure == null) return "–";
-  if (figure >= 100) return Math.round(figure).toLocaleString("en");
-  return figure >= 10 ? figure.toFixed(figure % 1 ? 1 : 0) : figure.toFixed(1);
+function drawTimeAxis(context, plot, now, y) {
+  context.textBaseline = "alphabetic";
+  for (const { text, ageMs, align } of TIME_LABELS) {
+    context.textAlign = align;
+    context.fillText(text, plot.xOf(now - ageMs), y);
+  }
+}
+
+function drawCornerLabel(context, plot, text) {
+  context.fillStyle = palette.soft;
+  context.textAlign = "left";
+  context.textBaseline = "top";
+  context.fillText(text, plot.left, 0);
+}
+
+// Draws one series as a curve, with a dot at its latest value.
+function drawSeries(context, plot, samples, { getValue, color, fillOpacity }) {
+  const points = samples
+    .filter((sample) => getValue(sample) != null)
+    .map((sample) => ({ x: plot.xOf(sample.at), y: plot.yOf(getValue(sample)) }));
+  if (points.length === 0) return;
+
+  if (points.length >= 2) {
+    if (fillOpacity) fillUnderCurve(context, points, plot.bottom, color, fillOpacity);
+    strokeCurve(context, points, color);
+  }
+
+  const dotRadius = 3;
+  const latest = points.at(-1);
+  fillCircle(context, Math.min(latest.x, plot.right - dotRadius), latest.y, dotRadius, color);
+}
+
+// Draws a line chart whose right edge is the time `now`. Each series has a `getValue` function that
+// reads its value from a sample, a `color`, and optionally a `fillOpacity` for the area below it.
+// The scale always reaches at least `minPeak`. A chart without axes labels only its peak.
+function drawChart(canvas, now, samples, allSeries, options = {}) {
+  const { hasAxes = true, minPeak = 10, unit = "" } = options;
+  const { context, width, height } = prepareCanvas(canvas);
+
+  const values = allSeries
+    .flatMap((series) => samples.map(series.getValue))
+    .filter((value) => value != null);
+  const peak = Math.max(minPeak, ...values);
+  const scaleMax = easeScaleMax(canvas, peak * SCALE_HEADROOM);
+  const plot = layOutPlot({ width, height, hasAxes, now, scaleMax });
+
+  context.font = `11px ${FONT_FAMILY}`;
+  context.lineWidth = 1;
+  if (hasAxes) {
+    drawValueAxis(context, plot, unit);
+    drawTimeAxis(context, plot, now, height - 3);
+  } else if (values.length > 0) {
+    drawCornerLabel(context, plot, formatNumber(peak) + unit);
+  }
+
+  // The oldest and the newest samples can lie outside the time span, so clip the curves.
+  context.save();
+  context.beginPath();
+  context.rect(plot.left, 0, plot.right - plot.left, plot.bottom + 1);
+  context.clip();
+  for (const series of allSeries) drawSeries(context, plot, samples, series);
+  context.restore();
+}
+
+// Draws a bar that shows the color of each sample over time. Consecutive samples of the same color
+// become one rectangle, because seams would show between separate ones.
+function drawTimeline(canvas, now, samples, colorOf) {
+  const { context, width, height } = prepareCanvas(canvas);
+  const xOf = (time) => width - ((now - time) / CHART_SPAN_MS) * width;
+
+  const segments = [];
+  for (const sample of samples) {
+    const color = colorOf(sample);
+    if (color !== segments.at(-1)?.color) segments.push({ color, start: sample.at });
+  }
+
+  for (const [index, { color, start }] of segments.entries()) {
+    const end = segments[index + 1]?.start ?? now + SAMPLE_INTERVAL_MS;
+    context.fillStyle = color;
+    context.fillRect(xOf(start), 0, xOf(end) - xOf(start), height);
+  }
 }

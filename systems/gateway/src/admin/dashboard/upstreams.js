@@ -1,136 +1,185 @@
-// Shows the upstreams. If there are MANY or more, groups them by cluster, the least healthy first.
-const MANY = 8;
-const MOST_ENDS = 5;
+// Shows a card for each upstream. If there are many upstreams, it shows a row for each cluster
+// instead, with the least healthy cluster first.
+//
+// Defines: `MANY_UPSTREAMS`, `renderUpstreams`, `chooseFlowTargets`, and `drawUpstreamCharts`.
+// Uses: `$` and `cloneTemplate` from the shared helpers; `textElement`, `sum`, `isHealthy`,
+// `colorNameOf`, `formatCount`, `formatNumber`, `formatTime`, `fillFields`, and `callAdminApi` from
+// page.js; `palette`, `withOpacity`, `drawChart`, and `drawTimeline` from paint.js.
+
+// With this many upstreams or more, the page switches from cards to rows of clusters.
+const MANY_UPSTREAMS = 8;
+const MAX_FLOW_TARGETS = 5;
+const MAX_LOGGED_CHANGES = 5;
 // A server's card is highlighted above this failure rate, because the balancer avoids a failing
 // server even while its state is still "healthy".
-const NOTABLE_FAILURES = 0.1;
-const cards = new Map();
-const clusters = new Map();
+const NOTABLE_FAILURE_RATE = 0.1;
 
-// Keeps one element for each item, and calls `prepare` for the new ones.
-function mirror(elements, items, template, prepare) {
-  for (const [id, node] of elements)
-    if (!items.some((item) => item.id === id)) {
-      node.remove();
-      elements.delete(id);
-    }
-  for (const { id } of items)
-    if (!elements.has(id)) prepare(elements.set(id, cloneTemplate(template)).get(id), id);
+// The elements on the page, by the id of their upstream or cluster.
+const upstreamCards = new Map();
+const clusterRows = new Map();
+
+// Updates a map of elements so that it has one for each item's id. Existing elements are kept, so
+// that their buttons do not lose the focus or a click.
+function syncElements(elements, items, createElement) {
+  const ids = new Set(items.map((item) => item.id));
+
+  for (const [id, node] of elements) {
+    if (ids.has(id)) continue;
+    node.remove();
+    elements.delete(id);
+  }
+
+  for (const id of ids) {
+    if (!elements.has(id)) elements.set(id, createElement(id));
+  }
 }
 
-function prepareCard(card, id) {
+function createUpstreamCard(id) {
+  const card = cloneTemplate("upstream");
   card.dataset.id = id;
-  // The names of the buttons are the commands.
-  for (const button of card.querySelectorAll("button"))
-    button.onclick = () => ask("POST", `upstreams/${encodeURIComponent(id)}/${button.textContent}`);
+
+  // A button's current text, such as "drain" or "undrain", is also the name of its command.
+  for (const button of card.querySelectorAll("button")) {
+    button.onclick = () => {
+      callAdminApi("POST", `upstreams/${encodeURIComponent(id)}/${button.textContent}`);
+    };
+  }
+  return card;
 }
 
-function prepareCluster(row, id) {
+function appendClusterRow(id) {
+  const row = cloneTemplate("cluster");
   const button = row.querySelector("button");
   button.ariaLabel = `all servers of ${id}`;
-  button.onclick = () => (button.ariaExpanded = row.classList.toggle("open"));
+  button.onclick = () => {
+    const isOpen = row.classList.toggle("open");
+    button.ariaExpanded = isOpen;
+  };
+
   $("upstreams").append(row);
+  return row;
 }
 
-function group(id, members) {
-  const healthy = members.filter(takes).length;
-  const sum = (field) => total(members, (member) => member[field]);
+function stateOfGroup(healthyCount, memberCount) {
+  if (healthyCount === memberCount) return "healthy";
+  return healthyCount > 0 ? "degraded" : "unhealthy";
+}
+
+// Adds up the figures of several upstreams. The result has the fields that the flow diagram reads
+// from an upstream, so the diagram can draw either.
+function summarizeGroup(id, members) {
+  const healthyCount = members.filter(isHealthy).length;
   return {
     id,
     members,
-    rate: sum("rate"),
-    failed: sum("failed"),
-    in_flight: sum("in_flight"),
-    health: healthy / members.length,
-    share: `${healthy} of ${members.length}`,
-    state: healthy === members.length ? "healthy" : healthy ? "degraded" : "unhealthy",
+    rate: sum(members.map((member) => member.rate)),
+    failed: sum(members.map((member) => member.failed)),
+    in_flight: sum(members.map((member) => member.in_flight)),
+    healthyFraction: healthyCount / members.length,
+    healthyOfTotal: `${healthyCount} of ${members.length}`,
+    state: stateOfGroup(healthyCount, members.length),
   };
+}
+
+function summarizeClusters(upstreams) {
+  const membersByCluster = Map.groupBy(upstreams, (upstream) => upstream.cluster);
+  return [...membersByCluster].map(([id, members]) => summarizeGroup(id, members));
+}
+
+function leastHealthyFirst(clusters) {
+  return clusters.toSorted((a, b) => a.healthyFraction - b.healthyFraction);
 }
 
 function describeFailures({ recentFailures, recentRequests }) {
   if (!recentRequests) return "no requests ended in the last 10 s";
-  return `${recentFailures.toLocaleString("en")} of ${recentRequests.toLocaleString("en")} failed in the last 10 s`;
+  return `${formatCount(recentFailures)} of ${formatCount(recentRequests)} failed in the last 10 s`;
 }
 
-function showCard(upstream) {
-  const { id, state, running, address, cluster } = upstream;
-  const card = cards.get(id);
-  if (card.parentNode !== clusters.get(cluster)) clusters.get(cluster).append(card);
-  if (card.dataset.state && card.dataset.state !== state) noteChange(upstream);
+// Adds an upstream's new state to the log in the page's footer.
+function logStateChange(upstream) {
+  const entry = textElement("span", `${formatTime(Date.now() / 1000)} `);
+  entry.append(textElement("b", upstream.id, colorNameOf(upstream)), ` ${upstream.state}`);
+  $("log").prepend(entry);
+  $("log").children[MAX_LOGGED_CHANGES]?.remove();
+}
+
+function renderUpstreamCard(upstream) {
+  const { id, state, running, address, cluster, recentFailures, recentRequests } = upstream;
+  const card = upstreamCards.get(id);
+  const clusterRow = clusterRows.get(cluster);
+  if (card.parentNode !== clusterRow) clusterRow.append(card);
+
+  const previousState = card.dataset.state;
+  if (previousState && previousState !== state) logStateChange(upstream);
   card.dataset.state = state;
-  card.classList.toggle(
-    "failing",
-    upstream.recentFailures > NOTABLE_FAILURES * upstream.recentRequests,
-  );
+  card.classList.toggle("failing", recentFailures > NOTABLE_FAILURE_RATE * recentRequests);
+
+  // Only the demo's servers can be killed, and only they have the `running` field.
   card.querySelector("[data-f=kill]").hidden = running === undefined;
-  fill(card, {
+
+  const namesCluster = cluster !== "default" && upstreamCards.size < MANY_UPSTREAMS;
+  fillFields(card, {
     ...upstream,
     in_flight: `${upstream.in_flight}`,
-    address: cluster === "default" || cards.size >= MANY ? address : `${address} · ${cluster}`,
+    address: namesCluster ? `${address} · ${cluster}` : address,
     drain: state === "draining" ? "undrain" : "drain",
     kill: running ? "kill" : "revive",
     failures: describeFailures(upstream),
   });
-  for (const button of card.querySelectorAll("button"))
+  for (const button of card.querySelectorAll("button")) {
     button.ariaLabel = `${button.textContent} ${id}`;
+  }
 }
 
-function noteChange(upstream) {
-  const line = element("span", `${moment(Date.now() / 1000)} `);
-  line.append(element("b", upstream.id, hueOf(upstream)), ` ${upstream.state}`);
-  $("log").prepend(line);
-  $("log").children[5]?.remove();
+function renderClusterRow({ id, members, healthyOfTotal, rate, failed }, position) {
+  const row = clusterRows.get(id);
+  row.style.order = position;
+
+  const rates = `${formatNumber(rate)}/s · ${formatNumber(failed)}/s failed`;
+  fillFields(row.firstElementChild, { id, summary: `${healthyOfTotal} healthy · ${rates}` });
+
+  const squares = members.map((member) => textElement("i", "", colorNameOf(member)));
+  row.querySelector(".servers").replaceChildren(...squares);
 }
 
-// Updates the cards. Returns the upstreams, or groups of them, to draw in the flow diagram.
-function showUpstreams(upstreams) {
-  const groups = [...Map.groupBy(upstreams, (upstream) => upstream.cluster)].map(([id, members]) =>
-    group(id, members),
-  );
-  mirror(clusters, groups, "cluster", prepareCluster);
-  mirror(cards, upstreams, "upstream", prepareCard);
-  upstreams.forEach(showCard);
-  groups
-    .sort((a, b) => a.health - b.health)
-    .forEach(({ id, members, share, rate, failed }, rank) => {
-      const row = clusters.get(id);
-      row.style.order = rank;
-      fill(row.firstElementChild, {
-        id,
-        summary: `${share} healthy · ${show(rate)}/s · ${show(failed)}/s failed`,
-      });
-      row
-        .querySelector(".servers")
-        .replaceChildren(...members.map((member) => element("i", "", hueOf(member))));
-    });
-  $("upstreams").classList.toggle("many", upstreams.length >= MANY);
-  if (upstreams.length <= MOST_ENDS) return upstreams;
-  const others = groups.length > MOST_ENDS ? groups.splice(MOST_ENDS - 1) : [];
-  return others.length
-    ? [
-        ...groups,
-        group(
-          `${others.length} others`,
-          others.flatMap((other) => other.members),
-        ),
-      ]
-    : groups;
+function renderUpstreams(upstreams) {
+  const clusters = summarizeClusters(upstreams);
+  syncElements(clusterRows, clusters, appendClusterRow);
+  syncElements(upstreamCards, upstreams, createUpstreamCard);
+
+  upstreams.forEach(renderUpstreamCard);
+  leastHealthyFirst(clusters).forEach(renderClusterRow);
+  $("upstreams").classList.toggle("many", upstreams.length >= MANY_UPSTREAMS);
 }
 
-function drawHistory(id, now, samples) {
-  const [latency, states] = cards.get(id).querySelectorAll("canvas");
-  const own = (sample) => sample.upstreams.find((upstream) => upstream.id === id);
-  chart(
-    latency,
-    now,
-    samples,
-    [
-      { of: (s) => own(s)?.p99, color: sheer(tint.slow, 0.55) },
-      { of: (s) => own(s)?.p50, color: tint.slow, depth: 0.25 },
-    ],
-    { labels: false, least: 1, unit: " ms" },
-  );
-  strip(states, now, samples.filter(own), (s) =>
-    sheer(tint[hueOf(own(s))], takes(own(s)) ? 0.45 : 0.9),
-  );
+// Returns what the flow diagram has room for: the upstreams themselves, or else their clusters. If
+// there are also too many clusters, the healthiest ones are merged into one target.
+function chooseFlowTargets(upstreams) {
+  if (upstreams.length <= MAX_FLOW_TARGETS) return upstreams;
+
+  const clusters = leastHealthyFirst(summarizeClusters(upstreams));
+  if (clusters.length <= MAX_FLOW_TARGETS) return clusters;
+
+  const separate = clusters.slice(0, MAX_FLOW_TARGETS - 1);
+  const merged = clusters.slice(MAX_FLOW_TARGETS - 1);
+  const mergedMembers = merged.flatMap((cluster) => cluster.members);
+  return [...separate, summarizeGroup(`${merged.length} others`, mergedMembers)];
+}
+
+// Draws the latency chart and the timeline of states on an upstream's card.
+function drawUpstreamCharts(id, now, samples) {
+  const [latencyCanvas, stateCanvas] = upstreamCards.get(id).querySelectorAll("canvas");
+  // An upstream is missing from the samples that were taken before it was added.
+  const upstreamIn = (sample) => sample.upstreams.find((upstream) => upstream.id === id);
+
+  const latencies = [
+    { getValue: (sample) => upstreamIn(sample)?.p99, color: withOpacity(palette.slow, 0.55) },
+    { getValue: (sample) => upstreamIn(sample)?.p50, color: palette.slow, fillOpacity: 0.25 },
+  ];
+  drawChart(latencyCanvas, now, samples, latencies, { hasAxes: false, minPeak: 1, unit: " ms" });
+
+  drawTimeline(stateCanvas, now, samples.filter(upstreamIn), (sample) => {
+    const upstream = upstreamIn(sample);
+    return withOpacity(palette[colorNameOf(upstream)], isHealthy(upstream) ? 0.45 : 0.9);
+  });
 }
