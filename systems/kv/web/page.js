@@ -1,212 +1,329 @@
-const svg = (name, attributes, text) => {
-  const made = document.createElementNS("http://www.w3.org/2000/svg", name);
-  for (const [key, value] of Object.entries(attributes)) made.setAttribute(key, value);
-  if (text !== undefined) made.textContent = text;
-  return made;
-};
-const color = (index) => `hsl(${(index * 137 + 170) % 360} 55% 52%)`;
-const point = (share, radius) => {
-  const angle = 2 * Math.PI * share;
-  return [Math.sin(angle) * radius, -Math.cos(angle) * radius].map((at) => at.toFixed(2));
-};
+// The launcher's page. It draws the hash ring, lists the nodes, looks up the replicas of a key, and
+// has buttons that kill nodes or cut the network. This is the page's only script. It uses `$`,
+// `element`, `keepFocus`, `withKey`, and `fetchJson` from the shared helpers.
 
+// Distances from the center of the ring, in the units of its SVG picture. The nodes stand on a
+// smaller circle inside the ring, and the key that was looked up is marked between the two.
+const RING_RADIUS = 180;
+const KEY_ORBIT_RADIUS = 165;
+const NODE_ORBIT_RADIUS = 105;
+
+const NODE_RADIUS = 26;
+const KEY_RADIUS = 5;
+const LOOKUP_INTERVAL_MS = 1000;
+
+// The nodes of the latest sample. Each has its address in `node`, and a `status` if it answered.
 let nodes = [];
-let time = 0;
-let seconds = 1;
-let before = new Map();
-let ranges = [];
-let version = "";
-let found = null;
-// The ring has room for the part of the address in which the nodes of one machine differ.
-const port = (address) => address.split(":").pop();
-const indexOf = (address) => nodes.findIndex((node) => node.node === address);
+let sampleTime = 0;
+// Rates are computed by comparing each node's counters with those of the previous sample.
+let previousStatusByAddress = new Map();
+let secondsSincePreviousSample = 1;
 
-async function act(action) {
-  const request = {
-    method: "POST",
-    headers: { "content-type": "application/json" },
-    body: JSON.stringify(action),
-  };
-  $("problem").textContent = await fetchJson("/actions", request).then(
-    () => "",
-    (error) => error.message,
-  );
+// Each range is `[end, owner]`: where it ends, as a fraction of the circle, and a node's address.
+let ringRanges = [];
+let ringVersion = "";
+
+// The position and the replicas of the key that the user has looked up.
+let keyLookup = null;
+
+const portOf = (address) => address.split(":").pop();
+const indexOfNode = (address) => nodes.findIndex((node) => node.node === address);
+
+// The hues are 137° apart (about the golden angle), so they stay distinct as nodes are added.
+const colorOfNode = (index) => `hsl(${(index * 137 + 170) % 360} 55% 52%)`;
+
+// Returns `[x, y]` for the point at `fraction` of a circle, clockwise from the top. In a template
+// string, the array becomes "x,y", as an SVG path expects.
+function pointOnCircle(fraction, radius) {
+  const angle = 2 * Math.PI * fraction;
+  const x = Math.sin(angle) * radius;
+  const y = -Math.cos(angle) * radius;
+  return [x.toFixed(2), y.toFixed(2)];
 }
 
-// The nodes stand inside the ring, in a circle of their own.
-const place = (index) => point(index / nodes.length, 105);
+const positionOfNode = (index) => pointOnCircle(index / nodes.length, NODE_ORBIT_RADIUS);
 
-function draw() {
-  const parts = [];
-  const holders = found?.replicas.map((replica) => replica.node) ?? [];
-  let start = ranges.length ? ranges.at(-1)[0] - 1 : 0;
-  for (const [end, owner] of ranges) {
-    const [from, to] = [point(start, 180), point(end, 180)];
-    const index = indexOf(owner);
-    parts.push(
-      svg("path", {
-        d: `M${from} A180 180 0 ${end - start > 0.5 ? 1 : 0} 1 ${to}`,
-        stroke: color(index),
-        class: nodes[index]?.runs ? "" : "faded",
-      }),
-    );
-    start = end;
-  }
-  for (const [index, node] of nodes.entries()) {
-    for (const [target] of node.status?.hints ?? []) {
-      parts.push(svg("path", { class: "hint", d: `M${place(index)} L${place(indexOf(target))}` }));
-    }
-  }
-  if (found) {
-    const at = point(found.position, 165);
-    for (const holder of holders)
-      parts.push(svg("path", { class: "holds", d: `M${at} L${place(indexOf(holder))}` }));
-    parts.push(svg("circle", { class: "key", cx: at[0], cy: at[1], r: 5 }));
-  }
-  for (const [index, node] of nodes.entries()) {
-    if (node.state === "gone") continue;
-    const [x, y] = place(index);
-    const state = (node.runs ? "" : "faded ") + (holders.includes(node.node) ? "holder" : "");
-    parts.push(svg("circle", { cx: x, cy: y, r: 26, color: color(index), class: state }));
-    parts.push(svg("text", { x, y }, port(node.node)));
-  }
-  $("ring").replaceChildren(...parts);
+function svgElement(tag, attributes, text) {
+  const shape = document.createElementNS("http://www.w3.org/2000/svg", tag);
+  for (const [name, value] of Object.entries(attributes)) shape.setAttribute(name, value);
+  if (text !== undefined) shape.textContent = text;
+  return shape;
 }
 
-function row(node, index) {
-  const { status } = node;
-  const last = before.get(node.node);
-  const more = (field) => (last && status ? Math.max(0, status[field] - last[field]) : 0);
-  const rate = (field) => Math.round(more(field) / seconds);
-  const latency = more("commands")
-    ? `${((1000 * more("seconds")) / more("commands")).toFixed(1)} ms`
-    : "–";
-  const seenBy = nodes.filter((other) => other.status?.down.includes(node.node)).length;
-  const state =
-    node.state === "gone"
-      ? "left"
-      : !node.runs
-        ? "killed"
-        : !status
-          ? "no answer"
-          : node.state !== "up"
-            ? (node.state ?? "starting")
-            : status.disk !== "ok"
-              ? `disk ${status.disk}`
-              : status.recovering
-                ? "recovering"
-                : status.wrong_clock
-                  ? "wrong clock"
-                  : seenBy
-                    ? "cut off"
-                    : "up";
-  const cells = [
-    node.node,
-    state,
-    rate("commands"),
-    latency,
-    status?.failures ?? "–",
-    status?.keys ?? "–",
-    status?.hints.reduce((sum, [, count]) => sum + count, 0) ?? "–",
-    rate("repairs"),
-  ];
-  const tr = element("tr", {}, ...cells.map((cell) => element("td", { textContent: cell })));
-  const mark = element("b");
-  mark.style.background = color(index);
-  tr.firstChild.prepend(mark);
-  tr.children[1].className = "state";
-  tr.children[1].dataset.s = state;
-  tr.children[4].className = status?.failures ? "error" : "";
-  const buttons = element("td");
-  const button = (text, action) =>
-    buttons.append(" ", element("button", { textContent: text, onclick: () => act(action) }));
-  if (state !== "left" && node.clients) {
-    if (node.runs) button("kill -9", { kill: index });
-    else button("start", { start: index });
-    if (node.state === "up") button(node.runs ? "leave" : "remove", { leave: index });
-  }
-  tr.append(buttons);
-  return withKey(index, tr);
+function createLineToNode(className, start, address) {
+  const end = positionOfNode(indexOfNode(address));
+  return svgElement("path", { class: className, d: `M${start} L${end}` });
 }
 
-function warnings({ node, status }) {
-  const texts = [
-    status?.wrong_clock,
-    status?.disk !== "ok" && status?.problem,
-    status?.down.length && `does not reach ${status.down.join(", ")}`,
-    ...Object.entries(status?.waiting_for ?? {}).map(
-      ([other, reason]) => `waits for ${other}: ${reason}`,
-    ),
-    status?.last_failure && `last error: ${status.last_failure}`,
-  ].filter(Boolean);
-  if (!texts.length) return [];
-  return [element("li", {}, element("strong", {}, node), " ", texts.join(" · "))];
-}
+// Returns an arc for each range of the ring, in the color of the range's owner.
+function createRangeArcs() {
+  return ringRanges.map(([end, owner], index) => {
+    // The first range begins where the last one ends, one full turn earlier.
+    const start = index === 0 ? ringRanges.at(-1)[0] - 1 : ringRanges[index - 1][0];
+    const from = pointOnCircle(start, RING_RADIUS);
+    const to = pointOnCircle(end, RING_RADIUS);
+    const largeArcFlag = end - start > 0.5 ? 1 : 0;
 
-async function show(news) {
-  before = new Map(nodes.map(({ node, status }) => [node, status]));
-  [seconds, time] = [(news.time - time) / 1000 || 1, news.time];
-  nodes = news.nodes;
-  if (news.ring !== version) {
-    // Set the version last. Otherwise, the next sample would draw the old ring, and a failed request would not be repeated.
-    ranges = await fetchJson("/ring");
-    version = news.ring;
-  }
-  // Replace only the cells that have changed. A new button would lose a click that has begun.
-  const [table, rows] = [$("nodes"), nodes.map(row)];
-  keepFocus(table, () => {
-    if (table.rows.length !== rows.length) table.replaceChildren(...rows);
-    rows.forEach((tr, index) =>
-      [...tr.cells].forEach((cell, column) => {
-        const old = table.rows[index].cells[column];
-        if (!old.isEqualNode(cell)) old.replaceWith(cell);
-      }),
-    );
+    const ownerIndex = indexOfNode(owner);
+    return svgElement("path", {
+      d: `M${from} A${RING_RADIUS} ${RING_RADIUS} 0 ${largeArcFlag} 1 ${to}`,
+      stroke: colorOfNode(ownerIndex),
+      class: nodes[ownerIndex]?.runs ? "" : "faded",
+    });
   });
-  $("warnings").replaceChildren(...nodes.flatMap(warnings));
-  $("port").textContent = port(
-    (nodes.find((node) => node.runs && node.clients) ?? nodes[0]).clients,
-  );
-  draw();
 }
 
-async function find() {
-  const key = $("key").value;
-  found = key ? await fetchJson(`/keys/${encodeURIComponent(key)}`) : null;
-  $("holders").replaceChildren(
-    ...(found?.replicas ?? []).map((replica) => {
-      const values = replica.values.map(
-        ({ value, written }) => `“${value}”, written ${new Date(written).toLocaleTimeString()}`,
-      );
-      const text = !replica.answers ? "does not answer" : values.join(" and ") || "has no value";
-      return element("p", { textContent: `${replica.node}: ${text}` });
-    }),
+// Returns a line from a node to each node for which it keeps hints.
+function createHintLines(node, index) {
+  const hints = node.status?.hints ?? [];
+  return hints.map(([target]) => createLineToNode("hint", positionOfNode(index), target));
+}
+
+// Returns a dot for the key that was looked up, and a line from there to each of its replicas.
+function createKeyMarker() {
+  if (!keyLookup) return [];
+
+  const position = pointOnCircle(keyLookup.position, KEY_ORBIT_RADIUS);
+  const [cx, cy] = position;
+  const lines = keyLookup.replicas.map(({ node }) => createLineToNode("holds", position, node));
+  return [...lines, svgElement("circle", { class: "key", cx, cy, r: KEY_RADIUS })];
+}
+
+// Returns the circle and the label of a node, or nothing if the node has left the cluster.
+function createNodeMarker(node, index) {
+  if (node.state === "gone") return [];
+
+  const [x, y] = positionOfNode(index);
+  const holdsKey = keyLookup?.replicas.some((replica) => replica.node === node.node);
+  const circle = svgElement("circle", {
+    cx: x,
+    cy: y,
+    r: NODE_RADIUS,
+    color: colorOfNode(index),
+    class: (node.runs ? "" : "faded ") + (holdsKey ? "holder" : ""),
+  });
+
+  // A whole address would not fit, and the port is enough to tell apart the nodes of one machine.
+  return [circle, svgElement("text", { x, y }, portOf(node.node))];
+}
+
+function renderRing() {
+  $("ring").replaceChildren(
+    ...createRangeArcs(),
+    ...nodes.flatMap(createHintLines),
+    ...createKeyMarker(),
+    ...nodes.flatMap(createNodeMarker),
   );
-  draw();
+}
+
+// Asks the launcher to do something, such as to kill a node, and shows the error if that fails.
+async function sendAction(action) {
+  try {
+    await fetchJson("/actions", {
+      method: "POST",
+      headers: { "content-type": "application/json" },
+      body: JSON.stringify(action),
+    });
+    $("problem").textContent = "";
+  } catch (error) {
+    $("problem").textContent = error.message;
+  }
+}
+
+// Returns how much one of a node's counters has grown since the previous sample. A restart resets
+// the counters, so a decrease counts as 0.
+function counterIncrease({ node, status }, counter) {
+  const previous = previousStatusByAddress.get(node);
+  if (!previous || !status) return 0;
+  return Math.max(0, status[counter] - previous[counter]);
+}
+
+function ratePerSecond(node, counter) {
+  return Math.round(counterIncrease(node, counter) / secondsSincePreviousSample);
+}
+
+function formatMeanLatency(node) {
+  const commands = counterIncrease(node, "commands");
+  if (!commands) return "–";
+
+  const milliseconds = 1000 * counterIncrease(node, "seconds");
+  return `${(milliseconds / commands).toFixed(1)} ms`;
+}
+
+const countHints = (status) => status.hints.reduce((total, [, count]) => total + count, 0);
+
+function describeState({ node: address, state, runs, status }) {
+  if (state === "gone") return "left";
+  if (!runs) return "killed";
+  if (!status) return "no answer";
+  if (state !== "up") return state ?? "starting";
+  if (status.disk !== "ok") return `disk ${status.disk}`;
+  if (status.recovering) return "recovering";
+  if (status.wrong_clock) return "wrong clock";
+
+  const isReportedDown = nodes.some((other) => other.status?.down.includes(address));
+  return isReportedDown ? "cut off" : "up";
+}
+
+function createButtonCell(node, index) {
+  const cell = element("td");
+  // The launcher can only control its own nodes, which are those with an address for clients.
+  if (node.state === "gone" || !node.clients) return cell;
+
+  const addButton = (textContent, action) => {
+    cell.append(" ", element("button", { textContent, onclick: () => sendAction(action) }));
+  };
+  if (node.runs) addButton("kill -9", { kill: index });
+  else addButton("start", { start: index });
+  if (node.state === "up") addButton(node.runs ? "leave" : "remove", { leave: index });
+  return cell;
+}
+
+function createNodeRow(node, index) {
+  const { status } = node;
+  const cell = (textContent, properties) => element("td", { textContent, ...properties });
+
+  const swatch = element("b");
+  swatch.style.background = colorOfNode(index);
+
+  const state = describeState(node);
+  const stateCell = cell(state, { className: "state" });
+  stateCell.dataset.s = state;
+
+  const cells = [
+    element("td", {}, swatch, node.node),
+    stateCell,
+    cell(ratePerSecond(node, "commands")),
+    cell(formatMeanLatency(node)),
+    cell(status?.failures ?? "–", { className: status?.failures ? "error" : "" }),
+    cell(status?.keys ?? "–"),
+    cell(status ? countHints(status) : "–"),
+    cell(ratePerSecond(node, "repairs")),
+    createButtonCell(node, index),
+  ];
+  return withKey(index, element("tr", {}, ...cells));
+}
+
+function replaceChangedCells(oldRow, newRow) {
+  for (const [column, newCell] of [...newRow.cells].entries()) {
+    const oldCell = oldRow.cells[column];
+    if (!oldCell.isEqualNode(newCell)) oldCell.replaceWith(newCell);
+  }
+}
+
+// While the number of nodes stays the same, this replaces only the cells that have changed. If a
+// button were replaced while the mouse is down on it, the click would be lost.
+function renderNodeTable() {
+  const table = $("nodes");
+  const rows = nodes.map(createNodeRow);
+
+  keepFocus(table, () => {
+    if (table.rows.length !== rows.length) {
+      table.replaceChildren(...rows);
+      return;
+    }
+    for (const [index, row] of rows.entries()) replaceChangedCells(table.rows[index], row);
+  });
+}
+
+function listWarnings(status) {
+  if (!status) return [];
+
+  const warnings = [];
+  if (status.wrong_clock) warnings.push(status.wrong_clock);
+  if (status.disk !== "ok" && status.problem) warnings.push(status.problem);
+  if (status.down.length > 0) warnings.push(`does not reach ${status.down.join(", ")}`);
+  for (const [other, reason] of Object.entries(status.waiting_for ?? {})) {
+    warnings.push(`waits for ${other}: ${reason}`);
+  }
+  if (status.last_failure) warnings.push(`last error: ${status.last_failure}`);
+  return warnings;
+}
+
+function renderWarnings() {
+  const items = [];
+  for (const { node, status } of nodes) {
+    const text = listWarnings(status).join(" · ");
+    if (text) items.push(element("li", {}, element("strong", {}, node), " ", text));
+  }
+  $("warnings").replaceChildren(...items);
+}
+
+// Puts the port of a running node, if there is one, into the example command for `redis-cli`.
+function renderClientPort() {
+  const node = nodes.find(({ runs, clients }) => runs && clients) ?? nodes[0];
+  $("port").textContent = portOf(node.clients);
+}
+
+async function showSample(sample) {
+  previousStatusByAddress = new Map(nodes.map(({ node, status }) => [node, status]));
+  secondsSincePreviousSample = (sample.time - sampleTime) / 1000 || 1;
+  sampleTime = sample.time;
+  nodes = sample.nodes;
+
+  if (sample.ring !== ringVersion) {
+    // Store the version only after the ranges have arrived. Otherwise, the next sample could draw
+    // the old ring, and a failed request would not be repeated.
+    ringRanges = await fetchJson("/ring");
+    ringVersion = sample.ring;
+  }
+
+  renderNodeTable();
+  renderWarnings();
+  renderClientPort();
+  renderRing();
+}
+
+function describeReplica({ answers, values }) {
+  if (!answers) return "does not answer";
+  if (values.length === 0) return "has no value";
+
+  return values
+    .map(({ value, written }) => `“${value}”, written ${new Date(written).toLocaleTimeString()}`)
+    .join(" and ");
+}
+
+// Shows which nodes hold the key in the search box, and which values each of them has.
+async function lookUpKey() {
+  const key = $("key").value;
+  keyLookup = key ? await fetchJson(`/keys/${encodeURIComponent(key)}`) : null;
+
+  const lines = (keyLookup?.replicas ?? []).map((replica) =>
+    element("p", { textContent: `${replica.node}: ${describeReplica(replica)}` }),
+  );
+  $("holders").replaceChildren(...lines);
+  renderRing();
+}
+
+function renderConnection(isConnected) {
+  $("live").dataset.on = isConnected;
+  $("live").textContent = isConnected ? "live" : "no connection";
+}
+
+function subscribeToSamples() {
+  const events = new EventSource("/events");
+  events.onopen = () => renderConnection(true);
+  events.onerror = () => renderConnection(false);
+
+  events.addEventListener("history", (event) => {
+    const latest = JSON.parse(event.data).at(-1);
+    if (latest) showSample(latest);
+  });
+  events.addEventListener("sample", (event) => showSample(JSON.parse(event.data)));
 }
 
 $("find").onsubmit = (event) => {
   event.preventDefault();
-  find();
+  lookUpKey();
 };
+// Repeat the lookup, so that the user can watch the replicas change.
 setInterval(() => {
-  if (found) find();
-}, 1000);
-$("join").onclick = () => act("join");
-$("partition").onclick = () => act({ partition: [0, 1] });
-$("repair").onclick = () => act({ partition: [] });
+  if (keyLookup) lookUpKey();
+}, LOOKUP_INTERVAL_MS);
 
-const events = new EventSource("/events");
-events.onopen = () => {
-  $("live").dataset.on = true;
-  $("live").textContent = "live";
-};
-events.onerror = () => {
-  $("live").dataset.on = false;
-  $("live").textContent = "no connection";
-};
-events.addEventListener("history", (event) => {
-  const news = JSON.parse(event.data).at(-1);
-  if (news) show(news);
-});
-events.addEventListener("sample", (event) => show(JSON.parse(event.data)));
+$("join").onclick = () => sendAction("join");
+// A partition lists the nodes to cut off from the others, so an empty list repairs the network.
+$("partition").onclick = () => sendAction({ partition: [0, 1] });
+$("repair").onclick = () => sendAction({ partition: [] });
+
+subscribeToSamples();
