@@ -1,163 +1,248 @@
-// In milliseconds. A round begins shortly before the edge of a window, where the algorithms differ most.
-const WINDOW = 3000;
-const FIRST_CLICK = 2150;
-const LAST_CLICK = 7800;
-const LEFT = 1800;
-const RIGHT = 10400;
+// The limiter's page. It sends the times of the user's clicks to the server, and shows in five
+// lanes how five algorithms treat them. It also lists the rules for proxies. This is the page's
+// only script. It uses `$`, `cloneTemplate`, `element`, and `fetchJson` from the shared helpers.
+
+// Each lane allows this many clicks per window, as in `src/api/lanes.rs`.
 const LIMIT = 5;
-const series = (first, count, step) =>
-  Array.from({ length: count }, (_, index) => first + index * step);
-const EXAMPLES = {
-  bursts: [...series(FIRST_CLICK, 12, 190), ...series(6500, 7, 190)],
-  steady: series(FIRST_CLICK, 15, 400),
+const WINDOW_MS = 3000;
+
+// Clicks are grouped into rounds, each with its own clock. The first click of a round is placed
+// shortly before the edge of a window, because the algorithms differ most there.
+const ROUND_START_MS = 2150;
+const ROUND_END_MS = 7800;
+
+// The times at the left and the right edge of each lane's track.
+const TRACK_START_MS = 1800;
+const TRACK_END_MS = 10400;
+
+const RULES_INTERVAL_MS = 2000;
+
+function evenlySpaced({ first, count, step }) {
+  return Array.from({ length: count }, (_, index) => first + index * step);
+}
+
+const WINDOW_EDGES = evenlySpaced({ first: WINDOW_MS, count: 3, step: WINDOW_MS });
+
+const EXAMPLE_CLICKS = {
+  bursts: [
+    ...evenlySpaced({ first: ROUND_START_MS, count: 12, step: 190 }),
+    ...evenlySpaced({ first: 6500, count: 7, step: 190 }),
+  ],
+  steady: evenlySpaced({ first: ROUND_START_MS, count: 15, step: 400 }),
 };
 
-// In the order of the server's lanes.
-const lanes = [
+// The order must match the order of the results in the server's response.
+const ALGORITHMS = [
   ["Fixed window", "Starts from zero at each dashed line, so 10 can pass around it."],
   ["Sliding log", "Remembers each click, so never more than 5 pass in any 3 seconds."],
   ["Sliding window", "Estimates the log from the counts of two windows."],
   ["Token bucket", "Lets 5 pass at once, and then one every 0.6 seconds."],
   ["Leaky bucket", "Lets up to 4 clicks wait, so that they pass evenly."],
-].map(([name, explanation]) => {
+];
+
+const OUTAGE_BEHAVIORS = {
+  allow: "allows all requests (fail open)",
+  deny: "denies all requests (fail closed)",
+};
+
+const lanes = ALGORITHMS.map(createLane);
+
+// The value of `performance.now()` at the current round's first click.
+let roundStartedAt = -Infinity;
+let roundClicks = [];
+
+// Responses can arrive out of order, so requests are numbered to recognize outdated responses.
+let lastSentRequest = 0;
+let lastShownRequest = 0;
+
+// Shows a message in the element with this id, or hides the element if there is no message.
+function showMessage(id, text) {
+  $(id).textContent = text || "";
+  $(id).hidden = !text;
+}
+
+function createLane([name, explanation]) {
   const lane = cloneTemplate("lane");
   lane.querySelector("strong").textContent = name;
   lane.querySelector("small").textContent = explanation;
-  return $("lanes").appendChild(lane);
-});
-
-const percent = (time) => `${(100 * time) / (RIGHT - LEFT)}%`;
-const mark = (tag, className, time, textContent = "") =>
-  element(tag, { className, textContent, style: `left: ${percent(time - LEFT)}` });
-const edges = (label) =>
-  series(WINDOW, 3, WINDOW).map((time) => mark("span", "edge", time, label?.(time)));
-
-function report(id, text) {
-  Object.assign($(id), { textContent: text || "", hidden: !text });
+  return lane;
 }
 
-function drawLane(lane, clicks, { limit, delays }) {
-  const passed = clicks.flatMap((time, index) =>
-    delays[index] === null ? [] : time + delays[index],
+// These convert a duration to a CSS width, and a time to a CSS position on a track.
+const widthOnTrack = (duration) => `${(100 * duration) / (TRACK_END_MS - TRACK_START_MS)}%`;
+const positionOnTrack = (time) => widthOnTrack(time - TRACK_START_MS);
+
+function createMarker(tag, className, time, textContent = "") {
+  return element(tag, { className, textContent, style: `left: ${positionOnTrack(time)}` });
+}
+
+const createWindowEdge = (time, label) => createMarker("span", "edge", time, label);
+
+// Returns the dot for a click. A `delay` of `null` means that the click was denied. The dot of a
+// delayed click is placed at the time at which the click passes.
+function createResultDot(time, delay) {
+  if (delay === null) return createMarker("i", "deny", time);
+  return createMarker("i", delay ? "slow" : "pass", time + delay);
+}
+
+// Returns the largest group of times that fit into one window, wherever that window starts.
+function findBusiestWindow(times) {
+  const windows = times.map((start) =>
+    times.filter((time) => time >= start && time < start + WINDOW_MS),
   );
-  const spans = passed.map((start) =>
-    passed.filter((time) => time >= start && time < start + WINDOW),
+  return windows.reduce((busiest, other) => (other.length > busiest.length ? other : busiest));
+}
+
+function renderLane(lane, clicks, { limit, delays }) {
+  const passTimes = clicks.flatMap((time, index) =>
+    delays[index] === null ? [] : [time + delays[index]],
   );
-  const busiest = spans.reduce((most, span) => (span.length > most.length ? span : most));
-  const over = busiest.length > LIMIT ? "over" : "";
-  const band = mark("span", `busiest ${over}`, busiest[0]);
-  band.style.width = percent(busiest.at(-1) - busiest[0]);
-  const dots = delays.map((delay, index) =>
-    mark("i", delay === null ? "deny" : delay ? "slow" : "pass", clicks[index] + (delay ?? 0)),
-  );
+  const busiest = findBusiestWindow(passTimes);
+  const overLimitClass = busiest.length > LIMIT ? "over" : "";
+
+  const edges = WINDOW_EDGES.map((time) => createWindowEdge(time));
+  const band = createMarker("span", `busiest ${overLimitClass}`, busiest[0]);
+  band.style.width = widthOnTrack(busiest.at(-1) - busiest[0]);
+  const dots = delays.map((delay, index) => createResultDot(clicks[index], delay));
 
   const track = lane.querySelector(".track");
-  track.replaceChildren(...edges(), band, ...dots);
-  track.ariaLabel = `${passed.length} of ${clicks.length} clicks pass`;
+  track.replaceChildren(...edges, band, ...dots);
+  track.ariaLabel = `${passTimes.length} of ${clicks.length} clicks pass`;
   lane.querySelector("code").textContent = limit;
-  Object.assign(lane.querySelector(".peak"), {
-    textContent: busiest.length,
-    className: `peak ${over}`,
-  });
+
+  const peak = lane.querySelector(".peak");
+  peak.textContent = busiest.length;
+  peak.className = `peak ${overLimitClass}`;
 }
 
-let asked = 0;
-let drawn = 0;
-async function show(clicks, example) {
-  const number = ++asked;
-  for (const button of $("examples").children) button.ariaPressed = button.value === example;
-  $("title").textContent =
-    `${example ? "Example" : "You"}: ${clicks.length} ${clicks.length > 1 ? "clicks" : "click"}`;
-  $("clicks")
-    .querySelector(".track")
-    .replaceChildren(
-      ...edges((time) => `${time / 1000} s`),
-      ...clicks.map((time) => mark("i", "", time)),
-    );
+// Shows the clicks themselves, in the row above the lanes.
+function renderClicks(clicks, exampleName) {
+  for (const button of $("examples").children) button.ariaPressed = button.value === exampleName;
+
+  const source = exampleName ? "Example" : "You";
+  const noun = clicks.length > 1 ? "clicks" : "click";
+  $("title").textContent = `${source}: ${clicks.length} ${noun}`;
+
+  const edges = WINDOW_EDGES.map((time) => createWindowEdge(time, `${time / 1000} s`));
+  const dots = clicks.map((time) => createMarker("i", "", time));
+  const track = $("clicks").querySelector(".track");
+  track.replaceChildren(...edges, ...dots);
+}
+
+// Shows the clicks, has the server replay them through each algorithm, and shows the results.
+// `exampleName` is left out for the user's own clicks.
+async function replayClicks(clicks, exampleName) {
+  lastSentRequest++;
+  const request = lastSentRequest;
+  renderClicks(clicks, exampleName);
+
   try {
-    const judged = await fetchJson("lanes", { method: "POST", body: JSON.stringify(clicks) });
-    // Answers can overtake each other.
-    if (number < drawn) return;
-    drawn = number;
-    lanes.forEach((lane, index) => drawLane(lane, clicks, judged[index]));
-    report("error", "");
+    const results = await fetchJson("lanes", { method: "POST", body: JSON.stringify(clicks) });
+    if (request < lastShownRequest) return;
+    lastShownRequest = request;
+
+    for (const [index, lane] of lanes.entries()) renderLane(lane, clicks, results[index]);
+    showMessage("error", "");
   } catch (error) {
-    report("error", error.message);
+    showMessage("error", error.message);
   }
 }
 
-let began = -Infinity;
-let round = [];
-const now = () => Math.round(performance.now() - began) + FIRST_CLICK;
-function moveCursor() {
-  $("lanes").style.setProperty("--now", percent(now() - LEFT));
-  if ($("lanes").classList.toggle("running", now() <= LAST_CLICK))
-    requestAnimationFrame(moveCursor);
+// Returns the time on the current round's clock, which is infinite if there is no round.
+const roundTime = () => Math.round(performance.now() - roundStartedAt) + ROUND_START_MS;
+const isRoundRunning = () => roundTime() <= ROUND_END_MS;
+
+// Moves the vertical line that marks the current time, until the round ends.
+function animateCursor() {
+  const isRunning = isRoundRunning();
+  $("lanes").style.setProperty("--now", positionOnTrack(roundTime()));
+  $("lanes").classList.toggle("running", isRunning);
+  if (isRunning) requestAnimationFrame(animateCursor);
 }
 
-$("click").onclick = () => {
-  if (now() > LAST_CLICK) {
-    [began, round] = [performance.now(), []];
-    moveCursor();
-  }
-  round = [...round, now()];
-  show(round);
-  fetch("check", { headers: { "x-forwarded-method": "POST", "x-forwarded-uri": "/click" } }).then(
-    showRules,
-    showRules,
-  );
-};
-for (const button of $("examples").children)
-  button.onclick = () => {
-    began = -Infinity;
-    show(EXAMPLES[button.value], button.value);
-  };
-
-function ruleRow(rule, [allowed, denied] = [0, 0]) {
-  const conditions = [rule.methods, rule.path, ...Object.keys(rule.headers ?? {})]
-    .filter(Boolean)
-    .join(" ");
-  const row = element("tr");
-  const cell = (text, note) =>
-    row.insertCell().append(text, note ? element("small", { textContent: note }) : "");
-  cell(rule.name, (conditions || "all requests") + (rule.shadow ? ", shadow" : ""));
-  cell(
-    rule.limit,
-    rule.key === "all" ? "for all together" : `per ${rule.key.replaceAll("header:", "")}`,
-  );
-  cell(allowed);
-  cell(rule.shadow ? `would deny ${denied}` : denied);
-  return row;
+function startRound() {
+  roundStartedAt = performance.now();
+  roundClicks = [];
+  animateCursor();
 }
 
-function showBackend(redis) {
-  const fallback = {
-    allow: "allows all requests (fail open)",
-    deny: "denies all requests (fail closed)",
-  }[redis?.when_down];
-  report(
-    "outage",
-    redis?.available === false &&
-      `Redis is down, so this node ${fallback ?? "falls back to local counts"}.`,
-  );
-  $("backend").textContent = redis
-    ? `All nodes count together in Redis. Decisions of this node without Redis: ${redis.fallback_decisions}.`
-    : "This node counts in its memory.";
+// Asks `/check` about a click as a proxy would, so that the click is counted in the table of rules.
+function checkClickAgainstRules() {
+  const headers = { "x-forwarded-method": "POST", "x-forwarded-uri": "/click" };
+  fetch("check", { headers }).then(refreshRules, refreshRules);
 }
 
-async function showRules() {
+function recordClick() {
+  if (!isRoundRunning()) startRound();
+
+  // Make a new array, because requests in flight still need the clicks that they were sent with.
+  roundClicks = [...roundClicks, roundTime()];
+  replayClicks(roundClicks);
+  checkClickAgainstRules();
+}
+
+// Ends the user's round, if there is one, and shows an example instead.
+function showExample(name) {
+  roundStartedAt = -Infinity;
+  replayClicks(EXAMPLE_CLICKS[name], name);
+}
+
+function describeConditions({ methods, path, headers, shadow }) {
+  const conditions = [methods, path, ...Object.keys(headers ?? {})].filter(Boolean);
+  const description = conditions.join(" ") || "all requests";
+  return shadow ? `${description}, shadow` : description;
+}
+
+function describeKey(key) {
+  return key === "all" ? "for all together" : `per ${key.replaceAll("header:", "")}`;
+}
+
+function createRuleRow(rule, [allowed, denied] = [0, 0]) {
+  const cells = [
+    element("td", {}, rule.name, element("small", {}, describeConditions(rule))),
+    element("td", {}, rule.limit, element("small", {}, describeKey(rule.key))),
+    element("td", {}, allowed),
+    element("td", {}, rule.shadow ? `would deny ${denied}` : denied),
+  ];
+  return element("tr", {}, ...cells);
+}
+
+// Returns a warning if this node uses Redis and cannot reach it, and otherwise an empty string.
+function describeOutage(redis) {
+  if (redis?.available !== false) return "";
+
+  const behavior = OUTAGE_BEHAVIORS[redis.when_down] ?? "falls back to local counts";
+  return `Redis is down, so this node ${behavior}.`;
+}
+
+function describeBackend(redis) {
+  if (!redis) return "This node counts in its memory.";
+
+  const fallbacks = `Decisions of this node without Redis: ${redis.fallback_decisions}.`;
+  return `All nodes count together in Redis. ${fallbacks}`;
+}
+
+async function refreshRules() {
   try {
-    const { rules, counts, error, redis } = await fetchJson("rules");
-    showBackend(redis);
-    const byName = new Map(Object.entries(counts));
-    $("rules").replaceChildren(...rules.map((rule) => ruleRow(rule, byName.get(rule.name))));
-    report("problem", error && `The old rules stay in force: ${error}`);
+    const { rules, counts, error: reloadError, redis } = await fetchJson("rules");
+    showMessage("outage", describeOutage(redis));
+    $("backend").textContent = describeBackend(redis);
+
+    // Use a map, because in an object, a rule named "constructor" would find an inherited property.
+    const countsByName = new Map(Object.entries(counts));
+    const rows = rules.map((rule) => createRuleRow(rule, countsByName.get(rule.name)));
+    $("rules").replaceChildren(...rows);
+    showMessage("problem", reloadError ? `The old rules stay in force: ${reloadError}` : "");
   } catch (error) {
-    report("problem", error.message);
+    showMessage("problem", error.message);
   }
 }
 
-show(EXAMPLES.bursts, "bursts");
-showRules();
-setInterval(showRules, 2000);
+$("lanes").append(...lanes);
+$("click").onclick = recordClick;
+for (const button of $("examples").children) button.onclick = () => showExample(button.value);
+
+showExample("bursts");
+refreshRules();
+setInterval(refreshRules, RULES_INTERVAL_MS);
 $("port").textContent = await fetchJson("resp");
