@@ -1,6 +1,13 @@
-const { name, role } = await signedIn;
-const CHANNELS = { push: "Push", sms: "SMS", mail: "Mail", app: "In-app" };
-const REASONS = {
+// The demo page for notifications. It sends events for the signed-in user, and shows what arrives
+// on each channel, along with the user's preferences. Operators also see the providers and the dead
+// letters. This script uses `$`, `element`, `pause`, `keepFocus`, `withKey`, and `fetchJson` from
+// the shared helpers, and `signedIn` from the sign-in script.
+
+const CHANNEL_NAMES = { push: "Push", sms: "SMS", mail: "Mail", app: "In-app" };
+const PREFERENCE_MODES = ["now", "digest", "off"];
+
+// The labels for deliveries that were not sent directly. Any other state counts as sent.
+const UNSENT_STATE_LABELS = {
   queued: "waiting",
   held: "quiet hours",
   digested: "in a digest",
@@ -10,105 +17,140 @@ const REASONS = {
   bounced: "bounced",
   expired: "expired",
 };
-const time = (at) => new Date(at).toLocaleTimeString([], { timeStyle: "short" });
 
-const message = (title, text, note) =>
-  element(
+const SAMPLE_NAMES = ["Grace", "Alan", "Edsger", "Barbara"];
+const URGENT_PRIORITY = 5;
+const MAX_IN_APP_MESSAGES = 100;
+const POLL_INTERVAL_MS = 700;
+const RECONNECT_DELAY_MS = 2000;
+
+const account = await signedIn;
+const personPath = `/people/${account.name}`;
+
+const formatTime = (time) => new Date(time).toLocaleTimeString([], { timeStyle: "short" });
+
+// Returns a random integer that is at least `min` and less than `end`.
+const randomInteger = (min, end) => min + Math.floor(Math.random() * (end - min));
+
+async function callApi(method, path, body) {
+  try {
+    return await fetchJson(path, { method, body: JSON.stringify(body) });
+  } catch (error) {
+    // The session has ended, so reload the page to show the sign-in form.
+    if (error.status === 401) location.reload();
+    throw error;
+  }
+}
+
+// Sends a request that changes something, and then refreshes the page or shows the error.
+async function submitChange(method, path, body) {
+  try {
+    await callApi(method, path, body);
+    await refresh();
+    $("error").textContent = "";
+  } catch (error) {
+    $("error").textContent = error.message;
+  }
+}
+
+// Shows one row for each item in the list with this id. The rows of unchanged items are kept, so
+// that only new rows play their animation, and no click on a button is lost.
+function renderList(id, items, createRow) {
+  const list = $(id);
+  const keys = items.map((item) => JSON.stringify(item));
+
+  keepFocus(list, () => {
+    for (const row of [...list.children]) {
+      if (!keys.includes(row.itemKey)) row.remove();
+    }
+
+    for (const [index, key] of keys.entries()) {
+      const currentRow = list.children[index] ?? null;
+      if (currentRow?.itemKey === key) continue;
+
+      const row = createRow(items[index]);
+      row.itemKey = key;
+      list.insertBefore(row, currentRow);
+    }
+  });
+}
+
+function createMessage(title, text, note) {
+  return element(
     "article",
     {},
     element("small", {}, note),
     element("b", {}, title),
     element("p", {}, text),
   );
+}
 
-// Keeps the elements of unchanged items, so that only new ones move and no click is lost.
-function show(id, items, draw) {
-  const list = $(id);
-  const keys = items.map((item) => JSON.stringify(item));
-  keepFocus(list, () => {
-    for (const child of [...list.children]) if (!keys.includes(child.key)) child.remove();
-    keys.forEach((key, index) => {
-      const next = list.children[index] ?? null;
-      if (next?.key !== key) list.insertBefore(Object.assign(draw(items[index]), { key }), next);
-    });
+function createSentMessage({ title, channel, text, provider }) {
+  return createMessage(title || CHANNEL_NAMES[channel], text, `via ${provider}`);
+}
+
+function createUnsentMessage({ title, channel, text, state }) {
+  return createMessage(CHANNEL_NAMES[channel], text || title, UNSENT_STATE_LABELS[state]);
+}
+
+function renderDeliveries(deliveries) {
+  const isUnsent = (delivery) => delivery.state in UNSENT_STATE_LABELS;
+  const sentVia = (...channels) =>
+    deliveries.filter((delivery) => channels.includes(delivery.channel) && !isUnsent(delivery));
+
+  renderList("phone", sentVia("push", "sms"), createSentMessage);
+  renderList("mail", sentVia("mail"), createSentMessage);
+  renderList("waiting", deliveries.filter(isUnsent), createUnsentMessage);
+}
+
+function createPreferenceRow({ channel, currentMode }) {
+  const buttons = PREFERENCE_MODES.map((mode) => {
+    const preference = { type: "*", channel, mode };
+    const onclick = () => submitChange("PUT", `${personPath}/preferences`, preference);
+    return element("button", { ariaPressed: mode === currentMode, onclick }, mode);
   });
-}
 
-const call = (method, path, body) =>
-  fetchJson(path, { method, body: JSON.stringify(body) }).catch((error) => {
-    if (error.status === 401) location.reload();
-    throw error;
-  });
-
-async function change(method, path, body) {
-  $("error").textContent = await call(method, path, body)
-    .then(refresh)
-    .then(
-      () => "",
-      (error) => error.message,
-    );
-}
-
-async function refresh() {
-  $("clock").textContent = time(Date.now());
-  const deliveries = await call("GET", `/people/${name}/deliveries`);
-  const sent = (...channels) =>
-    deliveries.filter((it) => channels.includes(it.channel) && !REASONS[it.state]);
-  const draw = (it) => message(it.title || CHANNELS[it.channel], it.text, `via ${it.provider}`);
-  show("phone", sent("push", "sms"), draw);
-  show("mail", sent("mail"), draw);
-  show(
-    "waiting",
-    deliveries.filter((it) => REASONS[it.state]),
-    (it) => message(CHANNELS[it.channel], it.text || it.title, REASONS[it.state]),
-  );
-  const { preferences } = await call("GET", `/people/${name}`);
-  const mode = (channel) =>
-    preferences.find((it) => it.type === "*" && it.channel === channel)?.mode ?? "now";
-  show(
-    "preferences",
-    Object.keys(CHANNELS).map((channel) => [channel, mode(channel)]),
-    preference,
-  );
-  if (role !== "operator") return;
-  $("operator").hidden = false;
-  show("providers", await call("GET", "/providers"), provider);
-  show("dead", await call("GET", "/dead-letters"), deadLetter);
-}
-
-function preference([channel, current]) {
-  const buttons = ["now", "digest", "off"].map((mode) =>
-    element(
-      "button",
-      {
-        ariaPressed: mode === current,
-        onclick: () => change("PUT", `/people/${name}/preferences`, { type: "*", channel, mode }),
-      },
-      mode,
-    ),
-  );
   return element(
     "div",
     { className: "row" },
-    element("span", { className: "grow" }, CHANNELS[channel]),
+    element("span", { className: "grow" }, CHANNEL_NAMES[channel]),
     element("span", { className: "choice" }, ...buttons),
   );
 }
 
-function provider({ name, breaker, broken }) {
-  const onclick = () => change("PUT", `/providers/${name}/broken`, !broken);
+// Shows each channel's preference for the type "*", which stands for all types of events.
+function renderPreferences(preferences) {
+  const items = Object.keys(CHANNEL_NAMES).map((channel) => {
+    const preference = preferences.find((entry) => entry.type === "*" && entry.channel === channel);
+    return { channel, currentMode: preference?.mode ?? "now" };
+  });
+  renderList("preferences", items, createPreferenceRow);
+}
+
+function colorClassOfProvider({ breaker, broken }) {
+  if (broken) return "fail";
+  return breaker === "closed" ? "pass" : "deny";
+}
+
+function createProviderRow(provider) {
+  const { name, breaker, broken } = provider;
   const row = element(
     "div",
-    { className: `row ${broken ? "fail" : breaker === "closed" ? "pass" : "deny"}` },
+    { className: `row ${colorClassOfProvider(provider)}` },
     name,
     element("small", { className: "grow" }, `breaker ${breaker.replace("_", "-")}`),
-    broken === null ? "" : element("button", { onclick }, broken ? "Repair" : "Break"),
   );
+
+  // Only demo providers can be broken on purpose. For real ones, `broken` is `null`.
+  if (broken !== null) {
+    const onclick = () => submitChange("PUT", `/providers/${name}/broken`, !broken);
+    row.append(element("button", { onclick }, broken ? "Repair" : "Break"));
+  }
   return withKey(name, row);
 }
 
-function deadLetter({ id, queue, attempts, error }) {
-  const onclick = () => change("POST", `/dead-letters/${id}/replay`);
+function createDeadLetterRow({ id, queue, attempts, error }) {
+  const onclick = () => submitChange("POST", `/dead-letters/${id}/replay`);
   return element(
     "article",
     {},
@@ -118,48 +160,102 @@ function deadLetter({ id, queue, attempts, error }) {
   );
 }
 
-const random = (from, to) => from + Math.floor(Math.random() * (to - from));
-const send = (type, data, priority) =>
-  change("POST", "/events", { type, person: name, data, priority });
-$("shipped").onclick = () => send("shipped", { order: random(1000, 10000) });
-$("liked").onclick = () =>
-  send("liked", { by: ["Grace", "Alan", "Edsger", "Barbara"][random(0, 4)] });
-$("code").onclick = () => send("code", { code: random(100000, 1000000) }, 5);
+// Reloads all lists except the in-app messages, which arrive as server-sent events.
+async function refresh() {
+  $("clock").textContent = formatTime(Date.now());
+  renderDeliveries(await callApi("GET", `${personPath}/deliveries`));
 
-const { on, from, to } = $("quiet").elements;
-const { quiet } = await call("GET", `/people/${name}`);
-const zone = ($("zone").textContent =
-  quiet?.zone ?? Intl.DateTimeFormat().resolvedOptions().timeZone);
-if (quiet)
-  [on.checked, from.value, to.value] = [true, quiet.from.slice(0, 5), quiet.to.slice(0, 5)];
-$("quiet").onchange = () => {
-  if (on.checked && !$("quiet").reportValidity()) return;
-  change(
-    "PUT",
-    `/people/${name}/quiet`,
-    on.checked ? { zone, from: from.value, to: to.value } : null,
-  );
-};
+  const { preferences } = await callApi("GET", personPath);
+  renderPreferences(preferences);
 
-function listen(since) {
-  const stream = new EventSource(`/${name}/sse?since=${since}`);
-  stream.onmessage = ({ data }) => {
-    const it = JSON.parse(data);
-    since = it.id;
-    $("app").prepend(message(it.title ?? "Message", it.message, time(1000 * it.time)));
-    $("app").children[100]?.remove();
+  if (account.role !== "operator") return;
+  $("operator").hidden = false;
+  renderList("providers", await callApi("GET", "/providers"), createProviderRow);
+  renderList("dead", await callApi("GET", "/dead-letters"), createDeadLetterRow);
+}
+
+function sendEvent(type, data, priority) {
+  submitChange("POST", "/events", { type, person: account.name, data, priority });
+}
+
+function setUpEventButtons() {
+  $("shipped").onclick = () => sendEvent("shipped", { order: randomInteger(1000, 10_000) });
+  $("liked").onclick = () => {
+    sendEvent("liked", { by: SAMPLE_NAMES[randomInteger(0, SAMPLE_NAMES.length)] });
   };
-  // Browsers reconnect by themselves, but not after an answer such as the 502 of a proxy.
-  stream.onerror = () =>
-    stream.readyState === EventSource.CLOSED && setTimeout(listen, 2000, since);
+  $("code").onclick = () => {
+    sendEvent("code", { code: randomInteger(100_000, 1_000_000) }, URGENT_PRIORITY);
+  };
 }
-listen("24h");
 
-for (;;) {
-  const isLive = await refresh().then(
-    () => true,
-    () => false,
-  );
-  Object.assign($("live"), { textContent: isLive ? "live" : "no connection" }).dataset.on = isLive;
-  await new Promise((resolve) => setTimeout(() => requestAnimationFrame(resolve), 700));
+// Fills in the form with the user's quiet hours, and saves them whenever the form changes.
+async function setUpQuietHours() {
+  const form = $("quiet");
+  const { on: enabled, from, to } = form.elements;
+  const { quiet } = await callApi("GET", personPath);
+
+  const zone = quiet?.zone ?? Intl.DateTimeFormat().resolvedOptions().timeZone;
+  $("zone").textContent = zone;
+  if (quiet) {
+    const withoutSeconds = (time) => time.slice(0, "HH:MM".length);
+    enabled.checked = true;
+    from.value = withoutSeconds(quiet.from);
+    to.value = withoutSeconds(quiet.to);
+  }
+
+  form.onchange = () => {
+    if (enabled.checked && !form.reportValidity()) return;
+    const quietHours = enabled.checked ? { zone, from: from.value, to: to.value } : null;
+    submitChange("PUT", `${personPath}/quiet`, quietHours);
+  };
 }
+
+function showInAppMessage({ title, message, time }) {
+  $("app").prepend(createMessage(title ?? "Message", message, formatTime(1000 * time)));
+  $("app").children[MAX_IN_APP_MESSAGES]?.remove();
+}
+
+// Shows the in-app messages after `since`, which is a duration such as "24h" or a message's id, and
+// then each new message as it arrives.
+function subscribeToInAppMessages(since) {
+  const events = new EventSource(`/${account.name}/sse?since=${since}`);
+  let resumeAfter = since;
+
+  events.onmessage = (event) => {
+    const message = JSON.parse(event.data);
+    resumeAfter = message.id;
+    showInAppMessage(message);
+  };
+
+  // Browsers reconnect after a network error, but they give up after an error response, such as a
+  // proxy's 502. In that case, open a new stream.
+  events.onerror = () => {
+    if (events.readyState !== EventSource.CLOSED) return;
+    setTimeout(subscribeToInAppMessages, RECONNECT_DELAY_MS, resumeAfter);
+  };
+}
+
+function renderConnection(isConnected) {
+  $("live").textContent = isConnected ? "live" : "no connection";
+  $("live").dataset.on = isConnected;
+}
+
+async function refreshForever() {
+  while (true) {
+    try {
+      await refresh();
+      renderConnection(true);
+    } catch {
+      renderConnection(false);
+    }
+
+    await pause(POLL_INTERVAL_MS);
+    // A hidden tab gets no animation frames, so waiting for one pauses the polling there.
+    await new Promise((resolve) => requestAnimationFrame(resolve));
+  }
+}
+
+setUpEventButtons();
+await setUpQuietHours();
+subscribeToInAppMessages("24h");
+refreshForever();
