@@ -1,24 +1,46 @@
-const saved = () => JSON.parse(localStorage.getItem("links") ?? "[]");
+// The home page, which shortens links and remembers the latest ones in the browser.
+//
+// Uses: `withScheme`, `callApi`, `showingErrorsIn`, and `createLinkCard` from shared.js in this
+// directory, and `$` from the helpers that all systems share.
 
-function show({ short_url, url }) {
-  const link = card(short_url, url);
-  link.querySelector("img").src = `${new URL(short_url).pathname}.svg`;
-  $("links").prepend(link);
+const MAX_SAVED_LINKS = 20;
+
+const loadSavedLinks = () => JSON.parse(localStorage.getItem("links") ?? "[]");
+
+function saveLink(link) {
+  const links = [...loadSavedLinks(), link].slice(-MAX_SAVED_LINKS);
+  localStorage.setItem("links", JSON.stringify(links));
 }
 
-$("form").onsubmit = reporting("error", async () => {
+function showLink({ short_url, url }) {
+  const card = createLinkCard(short_url, url);
+  // A link's QR code is at its own path followed by ".svg".
+  card.querySelector("img").src = `${new URL(short_url).pathname}.svg`;
+  $("links").prepend(card);
+}
+
+function readForm() {
   const { url, alias, expires_in, permanent } = Object.fromEntries(new FormData($("form")));
-  const link = {
+  return {
     url: withScheme(url),
     alias: alias || null,
     expires_in: Number(expires_in) || null,
-    permanent: !!permanent,
+    permanent: Boolean(permanent),
   };
-  const made = { ...(await call("POST", "shorten", link)), url: link.url };
-  localStorage.setItem("links", JSON.stringify([...saved(), made].slice(-20)));
-  show(made);
-  $("form").reset();
-  document.querySelector(".copy").focus();
-});
+}
 
-saved().forEach(show);
+async function shortenLink() {
+  const request = readForm();
+  const response = await callApi("POST", "shorten", request);
+
+  const link = { ...response, url: request.url };
+  saveLink(link);
+  showLink(link);
+
+  $("form").reset();
+  // The new link is at the top, so its button is the first one.
+  document.querySelector(".copy").focus();
+}
+
+$("form").onsubmit = showingErrorsIn("error", shortenLink);
+loadSavedLinks().forEach(showLink);

@@ -1,41 +1,70 @@
-const withoutScheme = (url) => url.replace(/^https?:\/\//, "");
-// Users often leave out the scheme.
-const withScheme = (url) => (/^\s*[a-z]+:(?!\d)/i.test(url) ? url : `https://${url.trim()}`);
+// Helpers for the shortener's pages. The server puts this file in front of each page's own script,
+// in the same module.
+//
+// Defines: `withScheme`, `withoutScheme`, `callApi`, `showingErrorsIn`, and `createLinkCard`.
+// Uses: `$`, `cloneTemplate`, `element`, and `fetchJson` from the helpers that all systems share.
 
-// Sends a request with the key of the team, if there is one. Errors have a message for the user.
-function call(method, path, body) {
-  const headers = { "content-type": "application/json", "x-api-key": sessionStorage.secret ?? "" };
-  return fetchJson(path, { method, headers, body: JSON.stringify(body) }).catch((error) => {
-    const wait = error.status === 429 && error.headers.get("retry-after");
-    if (wait) error.message = `You have created too many links. Try again in ${wait} s.`;
-    throw error;
-  });
+const withoutScheme = (url) => url.replace(/^https?:\/\//, "");
+
+// Adds "https://" to a URL that has no scheme, because users often leave it out. A colon before a
+// digit, as in "localhost:8080", starts a port and does not end a scheme.
+function withScheme(url) {
+  const hasScheme = /^\s*[a-z]+:(?!\d)/i.test(url);
+  return hasScheme ? url : `https://${url.trim()}`;
 }
 
-// Returns an event handler that shows the error of an action in an element.
-const reporting = (id, action) => (event) => {
-  event?.preventDefault();
-  action()
-    .then(
-      () => "",
-      (error) => error.message,
-    )
-    .then((message) => ($(id).textContent = message));
-};
+// Sends a request, with the team's key if the user has signed in, and returns the response's JSON
+// body. If the request fails, this throws an error whose message can be shown to the user.
+async function callApi(method, path, body) {
+  const headers = { "content-type": "application/json", "x-api-key": sessionStorage.secret ?? "" };
+  try {
+    return await fetchJson(path, { method, headers, body: JSON.stringify(body) });
+  } catch (error) {
+    const seconds = error.status === 429 ? error.headers.get("retry-after") : null;
+    if (seconds) error.message = `You have created too many links. Try again in ${seconds} s.`;
+    throw error;
+  }
+}
 
-// Creates the card of a link from the template of the page.
-function card(short, long) {
+// Returns an event handler that runs the asynchronous `action` instead of the event's default. The
+// element with this id then shows the action's error, or is cleared if the action succeeded.
+function showingErrorsIn(id, action) {
+  return async (event) => {
+    event?.preventDefault();
+    try {
+      await action();
+      $(id).textContent = "";
+    } catch (error) {
+      $(id).textContent = error.message;
+    }
+  };
+}
+
+// Copies a text to the clipboard by selecting it in a temporary field inside `container`, because
+// `navigator.clipboard` is not available over plain HTTP. Returns whether this worked.
+function copyToClipboard(text, container) {
+  const field = element("textarea", { value: text, readOnly: true });
+  container.append(field);
+  field.select();
+  const isCopied = document.execCommand("copy");
+  field.remove();
+  return isCopied;
+}
+
+// Creates the card for a link from the page's `link` template.
+function createLinkCard(shortUrl, description) {
   const card = cloneTemplate("link");
-  Object.assign(card.querySelector(".short"), { href: short, textContent: withoutScheme(short) });
-  card.querySelector(".long").textContent = long;
-  card.querySelector(".clicks").href = `${new URL(short).pathname}+`;
-  // `navigator.clipboard` is missing on plain HTTP.
-  card.querySelector(".copy").onclick = ({ target }) => {
-    const field = card.appendChild(element("textarea", { value: short, readOnly: true }));
-    field.select();
-    target.textContent = document.execCommand("copy") ? "Copied" : "Cannot copy";
-    field.remove();
-    target.focus();
+  const anchor = card.querySelector(".short");
+  anchor.href = shortUrl;
+  anchor.textContent = withoutScheme(shortUrl);
+  card.querySelector(".long").textContent = description;
+  // A link's statistics are at its own path followed by "+".
+  card.querySelector(".clicks").href = `${new URL(shortUrl).pathname}+`;
+
+  const copyButton = card.querySelector(".copy");
+  copyButton.onclick = () => {
+    copyButton.textContent = copyToClipboard(shortUrl, card) ? "Copied" : "Cannot copy";
+    copyButton.focus();
   };
   return card;
 }

@@ -1,110 +1,194 @@
-const LINKS = "rest/v3/short-urls";
-const count = (number, noun) => `${number.toLocaleString("en")} ${noun}${number === 1 ? "" : "s"}`;
-const localTime = (date) =>
-  new Date(date - date.getTimezoneOffset() * 60_000).toISOString().slice(0, 19);
-let page = 1;
-let requests = 0;
+// The team's page, which lists, searches, creates, edits, and deletes links through the
+// Shlink-compatible API. The team's key is kept in the tab's session storage, as `secret`.
+//
+// Uses: `withScheme`, `callApi`, `showingErrorsIn`, and `createLinkCard` from shared.js in this
+// directory; `$`, `element`, `withKey`, and `replaceRows` from the helpers that all systems share.
 
-async function list(number = 1) {
-  const request = ++requests;
+const LINKS_PATH = "rest/v3/short-urls";
+const LINKS_PER_PAGE = 20;
+
+let currentPage = 1;
+// Responses can arrive out of order, so requests are numbered to recognize outdated responses.
+let latestRequest = 0;
+
+const isSignedIn = () => Boolean(sessionStorage.secret);
+const pathOfLink = (link) => `${LINKS_PATH}/${link.shortCode}?domain=${link.domain ?? ""}`;
+
+function countWithNoun(count, noun) {
+  return `${count.toLocaleString("en")} ${noun}${count === 1 ? "" : "s"}`;
+}
+
+// Formats a date for a `datetime-local` input, which expects the local time without a time zone.
+function toLocalDateTime(date) {
+  const shifted = new Date(date - date.getTimezoneOffset() * 60_000);
+  return shifted.toISOString().slice(0, "YYYY-MM-DDTHH:MM:SS".length);
+}
+
+function createTagButton(tag) {
+  const searchForTag = () => {
+    $("search").value = tag;
+    return loadLinks();
+  };
+  return element("button", { textContent: tag, onclick: showingErrorsIn("error", searchForTag) });
+}
+
+function describeLink({ meta, title, longUrl }) {
+  const isExpired = Date.parse(meta.validUntil) < Date.now();
+  return [isExpired ? "expired" : "", title, longUrl].filter(Boolean).join(" · ");
+}
+
+function createEditableCard(link) {
+  const card = createLinkCard(link.shortUrl, describeLink(link));
+
+  const clicks = card.querySelector(".clicks");
+  clicks.textContent = countWithNoun(link.visitsSummary.total, "click");
+  // A link on another domain also has its statistics there, so a path alone would not find them.
+  if (link.domain) clicks.href = `${link.shortUrl}+`;
+
+  card.querySelector(".edit").onclick = () => openEditor(link);
+  card.querySelector(".tags").append(...link.tags.map(createTagButton));
+  return withKey(link.shortUrl, card);
+}
+
+function renderLinks({ data, pagination }) {
+  replaceRows($("links"), data.map(createEditableCard));
+  $("count").textContent = countWithNoun(pagination.totalItems, "link");
+  $("newer").hidden = currentPage === 1;
+  $("older").hidden = currentPage >= pagination.pagesCount;
+}
+
+function renderSignInState() {
+  $("out").hidden = !isSignedIn();
+  $("team").hidden = !isSignedIn();
+  $("in").hidden = isSignedIn();
+}
+
+async function fetchLinks(page) {
+  const searchTerm = $("search").value;
+  const query = new URLSearchParams({ page, itemsPerPage: LINKS_PER_PAGE, searchTerm });
+  const { shortUrls } = await callApi("GET", `${LINKS_PATH}?${query}`);
+  return shortUrls;
+}
+
+// Shows one page of the links that match the search. If the user has no key, or the server refuses
+// it, this shows the sign-in form instead.
+async function loadLinks(page = 1) {
+  latestRequest++;
+  const request = latestRequest;
+
   try {
-    if (!sessionStorage.secret) return $("links").replaceChildren();
-    const query = new URLSearchParams({
-      page: number,
-      itemsPerPage: 20,
-      searchTerm: $("search").value,
-    });
-    const { data, pagination } = (await call("GET", `${LINKS}?${query}`)).shortUrls;
-    // A late answer must not replace a newer one.
-    if (request !== requests) return;
-    page = number;
-    replaceRows($("links"), data.map(show));
-    $("count").textContent = count(pagination.totalItems, "link");
-    $("newer").hidden = page === 1;
-    $("older").hidden = page >= pagination.pagesCount;
+    if (!isSignedIn()) {
+      $("links").replaceChildren();
+      return;
+    }
+
+    const links = await fetchLinks(page);
+    if (request !== latestRequest) return;
+    currentPage = page;
+    renderLinks(links);
   } catch (error) {
     if (error.status === 401) delete sessionStorage.secret;
     throw error;
   } finally {
-    $("team").hidden = $("out").hidden = !sessionStorage.secret;
-    $("in").hidden = !!sessionStorage.secret;
+    renderSignInState();
   }
 }
 
-function show(link) {
-  const expired = Date.parse(link.meta.validUntil) < Date.now() && "expired";
-  const item = card(link.shortUrl, [expired, link.title, link.longUrl].filter(Boolean).join(" · "));
-  const clicks = item.querySelector(".clicks");
-  clicks.textContent = count(link.visitsSummary.total, "click");
-  if (link.domain) clicks.href = `${link.shortUrl}+`;
-  item.querySelector(".edit").onclick = () => edit(link);
-  item.querySelector(".tags").append(
-    ...link.tags.map((tag) =>
-      element("button", {
-        textContent: tag,
-        onclick: reporting("error", () => {
-          $("search").value = tag;
-          return list();
-        }),
-      }),
-    ),
-  );
-  return withKey(link.shortUrl, item);
-}
-
-// Opens the form for a link, or for a new one.
-function edit(link) {
+function fillEditor(link) {
   const { longUrl, customSlug, title, tags, validUntil } = $("form").elements;
   longUrl.value = link?.longUrl ?? "";
   customSlug.value = link?.shortCode ?? "";
   title.value = link?.title ?? "";
   tags.value = link?.tags.join(" ") ?? "";
-  validUntil.value = link?.meta.validUntil ? localTime(new Date(link.meta.validUntil)) : "";
-  customSlug.disabled = !!link;
+  validUntil.value = link?.meta.validUntil ? toLocalDateTime(new Date(link.meta.validUntil)) : "";
+
+  customSlug.disabled = Boolean(link);
   $("delete").hidden = !link;
   $("refused").textContent = "";
-  async function send(method, body) {
-    const path = link ? `${LINKS}/${link.shortCode}?domain=${link.domain ?? ""}` : LINKS;
-    // A double click must not create two links.
-    $("save").disabled = true;
-    await call(method, path, body).finally(() => ($("save").disabled = false));
-    $("dialog").close();
-    if (!link) $("search").value = "";
-    reporting("error", () => list(link && page))();
-  }
-  const fields = () => ({
+}
+
+function readEditor() {
+  const { longUrl, customSlug, title, tags, validUntil } = $("form").elements;
+  return {
     longUrl: withScheme(longUrl.value),
     customSlug: customSlug.value || null,
     title: title.value,
     tags: tags.value.match(/[^\s,]+/g) ?? [],
     validUntil: validUntil.value ? new Date(validUntil.value) : null,
-  });
-  // Only changes are sent, because a colleague may have edited the link since the list was loaded.
-  const before = fields();
-  const isChanged = ([name, value]) => String(value) !== String(before[name]);
-  const changes = () => Object.fromEntries(Object.entries(fields()).filter(isChanged));
-  $("form").onsubmit = reporting("refused", () =>
-    link ? send("PATCH", changes()) : send("POST", fields()),
-  );
-  $("delete").onclick = reporting(
-    "refused",
-    async () => confirm(`Delete ${link.shortUrl} and its clicks?`) && send("DELETE"),
-  );
+  };
+}
+
+// Returns the fields that differ from `original`. They are compared as strings, because `!==` would
+// find any two arrays or dates different.
+function changedFields(original, edited) {
+  const hasChanged = ([name, value]) => String(value) !== String(original[name]);
+  return Object.fromEntries(Object.entries(edited).filter(hasChanged));
+}
+
+// Sends a request from the editor, and closes the editor if the request succeeds.
+async function submitEditor(method, path, body) {
+  // Disable the button in the meantime, so that a double click does not create two links.
+  $("save").disabled = true;
+  try {
+    await callApi(method, path, body);
+  } finally {
+    $("save").disabled = false;
+  }
+  $("dialog").close();
+}
+
+// These show their errors on the page itself, so they also work once the editor is closed.
+const showFirstPage = showingErrorsIn("error", () => loadLinks(1));
+const reloadCurrentPage = showingErrorsIn("error", () => loadLinks(currentPage));
+
+async function createLink() {
+  await submitEditor("POST", LINKS_PATH, readEditor());
+  // Clear the search, which might otherwise hide the new link.
+  $("search").value = "";
+  showFirstPage();
+}
+
+// Sends only the fields that the user has changed, because a colleague may have edited the others
+// since the list was loaded.
+async function updateLink(link, originalFields) {
+  await submitEditor("PATCH", pathOfLink(link), changedFields(originalFields, readEditor()));
+  reloadCurrentPage();
+}
+
+async function deleteLink(link) {
+  if (!confirm(`Delete ${link.shortUrl} and its clicks?`)) return;
+  await submitEditor("DELETE", pathOfLink(link));
+  reloadCurrentPage();
+}
+
+// Opens the dialog for editing `link`, or for creating a link if none is given.
+function openEditor(link) {
+  fillEditor(link);
+  const originalFields = readEditor();
+
+  const save = link ? () => updateLink(link, originalFields) : createLink;
+  $("form").onsubmit = showingErrorsIn("refused", save);
+  $("delete").onclick = showingErrorsIn("refused", () => deleteLink(link));
   $("dialog").showModal();
 }
 
-$("in").onsubmit = reporting("error", () => {
+function signIn() {
   sessionStorage.secret = $("key").value;
   $("in").reset();
-  return list();
-});
-$("out").onclick = () => {
+  return loadLinks();
+}
+
+function signOut() {
   delete sessionStorage.secret;
-  list();
-};
-$("search").oninput = reporting("error", list);
-$("newer").onclick = reporting("error", () => list(page - 1));
-$("older").onclick = reporting("error", () => list(page + 1));
-$("new").onclick = () => edit();
+  loadLinks();
+}
+
+$("in").onsubmit = showingErrorsIn("error", signIn);
+$("out").onclick = signOut;
+$("search").oninput = showFirstPage;
+$("newer").onclick = showingErrorsIn("error", () => loadLinks(currentPage - 1));
+$("older").onclick = showingErrorsIn("error", () => loadLinks(currentPage + 1));
+$("new").onclick = () => openEditor();
 $("cancel").onclick = () => $("dialog").close();
-reporting("error", list)();
+
+showFirstPage();
