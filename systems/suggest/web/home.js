@@ -1,11 +1,27 @@
-const searched = new URLSearchParams(location.search).get("q")?.trim();
-if (searched) {
-  $("note").textContent = `You searched for “${searched}”. This example only suggests.`;
-  $("box").value = searched;
+// The example search page. It shows the submitted query and the user's id, and can clear the search
+// history. The suggestions come from widget.js, which the server appends to this script, and which
+// also stores the `suggest` cookie and the history. This file uses `$` from the shared helpers.
+
+function showSubmittedQuery() {
+  const query = new URLSearchParams(location.search).get("q")?.trim();
+  if (!query) return;
+
+  $("note").textContent = `You searched for “${query}”. This example only suggests.`;
+  $("box").value = query;
 }
-$("user").textContent = document.cookie.match(/(?:^|; )suggest=(\w+)/)?.[1] ?? "";
-$("own").hidden = !$("user").textContent;
-$("clear").onclick = () => {
+
+// The user has no id until their first search, so the footer is hidden until then.
+function showUserId() {
+  const userId = document.cookie.match(/(?:^|; )suggest=(\w+)/)?.[1] ?? "";
+  $("user").textContent = userId;
+  $("own").hidden = !userId;
+}
+
+function clearSearchHistory() {
   delete localStorage.suggest;
   $("clear").textContent = "Cleared";
-};
+}
+
+showSubmittedQuery();
+showUserId();
+$("clear").onclick = clearSearchHistory;

@@ -1,63 +1,98 @@
-// The messages after a command that has changed something, and after one that has not.
-const MESSAGES = {
-  block: ["Blocked.", "This text was already blocked."],
-  unblock: ["Unblocked.", "This text was not blocked."],
-  erase: ["Erased.", "No search for this phrase is stored."],
-  "erase?user": ["Erased.", "No search of this user is stored."],
+// The moderation page, on which an operator blocks phrases and erases searches. The operator's key
+// is kept in the tab's session storage, as `secret`. This is the page's only script. It uses `$`,
+// `cloneTemplate`, `replaceRows`, and `fetchJson` from the shared helpers.
+
+// The message to show after each command. A command's name is both the `value` of its buttons and
+// the URL to which it is sent.
+const RESULT_MESSAGES = {
+  block: { changed: "Blocked.", unchanged: "This text was already blocked." },
+  unblock: { changed: "Unblocked.", unchanged: "This text was not blocked." },
+  erase: { changed: "Erased.", unchanged: "No search for this phrase is stored." },
+  "erase?user": { changed: "Erased.", unchanged: "No search of this user is stored." },
 };
-const say = (textContent, className = "") => Object.assign($("status"), { textContent, className });
 
-// Returns the answer, or shows why there is none.
-function call(path, body) {
+const isSignedIn = () => Boolean(sessionStorage.secret);
+
+function showStatus(text, className = "") {
+  $("status").textContent = text;
+  $("status").className = className;
+}
+
+// Sends a request with the key, and returns the response's JSON body. If the request fails, this
+// shows the reason and returns `undefined`. It also forgets the key if the server says it is wrong.
+async function postWithKey(path, body) {
   const headers = { authorization: `Bearer ${sessionStorage.secret}` };
-  return fetchJson(path, { method: "POST", headers, body }).catch(({ type, message }) => {
-    if (type?.endsWith("wrong-key")) delete sessionStorage.secret;
-    say(sessionStorage.secret ? message : "The key is wrong.", "error");
-  });
+  try {
+    return await fetchJson(path, { method: "POST", headers, body });
+  } catch (error) {
+    if (error.type?.endsWith("wrong-key")) delete sessionStorage.secret;
+    showStatus(isSignedIn() ? error.message : "The key is wrong.", "error");
+  }
 }
 
-async function list() {
+function createPhraseRow([phrase, searchCount]) {
+  const row = cloneTemplate("phrase");
+  row.cells[0].textContent = phrase;
+  row.cells[1].textContent = `${searchCount.toLocaleString("en")} ×`;
+  for (const button of row.querySelectorAll("button")) {
+    button.onclick = () => runCommand(button.value, phrase);
+  }
+  return row;
+}
+
+function renderSignInState() {
+  $("out").hidden = !isSignedIn();
+  $("tools").hidden = !isSignedIn();
+  $("in").hidden = isSignedIn();
+}
+
+// Shows the phrases that match the filter, or the sign-in form if the user has no valid key.
+async function loadPhrases() {
   const filter = $("filter").value;
-  const answer = sessionStorage.secret && (await call("phrases", filter));
-  $("tools").hidden = $("out").hidden = !sessionStorage.secret;
-  $("in").hidden = !!sessionStorage.secret;
-  if (!answer || filter !== $("filter").value) return;
-  $("blocks").textContent = answer.blocks;
-  replaceRows(
-    $("phrases"),
-    answer.phrases.map(([text, searches]) => {
-      const row = cloneTemplate("phrase");
-      row.cells[0].textContent = text;
-      row.cells[1].textContent = `${searches.toLocaleString("en")} ×`;
-      for (const button of row.querySelectorAll("button"))
-        button.onclick = () => run(button.value, text);
-      return row;
-    }),
-  );
+  const response = isSignedIn() ? await postWithKey("phrases", filter) : null;
+  renderSignInState();
+
+  // If the filter has changed in the meantime, a newer request will fill the table.
+  if (!response || filter !== $("filter").value) return;
+  $("blocks").textContent = response.blocks;
+  replaceRows($("phrases"), response.phrases.map(createPhraseRow));
 }
 
-async function run(command, text) {
+async function runCommand(command, text) {
   if (command.startsWith("erase") && !confirm(`Erase “${text}”? You cannot undo this.`)) return;
-  say("Working…");
-  const answer = await call(command, text);
-  await list();
-  if (answer) say(MESSAGES[command][answer.changed ? 0 : 1]);
+
+  showStatus("Working…");
+  const response = await postWithKey(command, text);
+  await loadPhrases();
+  if (!response) return;
+
+  const messages = RESULT_MESSAGES[command];
+  showStatus(response.changed ? messages.changed : messages.unchanged);
 }
 
+function signIn() {
+  sessionStorage.secret = $("key").value;
+  $("in").reset();
+  showStatus("");
+  loadPhrases();
+}
+
+function signOut() {
+  delete sessionStorage.secret;
+  location.reload();
+}
+
+// The `submit` events of both command forms bubble up to their container.
 $("tools").onsubmit = (event) => {
   event.preventDefault();
-  run(event.submitter.value, event.target[0].value);
+  const [input] = event.target.elements;
+  runCommand(event.submitter.value, input.value);
 };
 $("in").onsubmit = (event) => {
   event.preventDefault();
-  sessionStorage.secret = $("key").value;
-  $("in").reset();
-  say("");
-  list();
+  signIn();
 };
-$("out").onclick = () => {
-  delete sessionStorage.secret;
-  location.reload();
-};
-$("filter").oninput = list;
-list();
+$("out").onclick = signOut;
+$("filter").oninput = loadPhrases;
+
+loadPhrases();
