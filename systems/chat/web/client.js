@@ -1,255 +1,401 @@
-// The connection and the conversations of one user. A real app would use the package `centrifuge`.
+// The connection and the conversations of one user. The server speaks Centrifugo's protocol, so a
+// real app would use the `centrifuge` package instead of this file.
+//
+// Defines `Client`, `request`, `retry`, `loadRemainingPages`, and `HISTORY_PAGE_SIZE`. Uses `pause`
+// from `shared.js`.
 
-const lost = { temporary: true, message: "There is no connection." };
+const PAGE_SIZE = 100;
+const HISTORY_PAGE_SIZE = 50;
+const RETRY_DELAY_MS = 500;
+// The server pings every 25 seconds, so a connection that is silent for this long is dead.
+const SILENCE_TIMEOUT_MS = 35_000;
+// A socket can have at most 512 channels, and each conversation needs two: messages and receipts.
+const MAX_SUBSCRIBED_CONVERSATIONS = 200;
+
+// The protocol tells clients not to reconnect after a close code of 3500 or more.
+const FIRST_PERMANENT_CLOSE_CODE = 3500;
+const PERMISSION_DENIED = 103;
+
+// Like the protocol's errors, ours have a `message`, and are `temporary` if a retry can succeed.
+const NO_CONNECTION = { temporary: true, message: "There is no connection." };
 
 // Repeats an action until it succeeds or fails permanently.
-async function persist(action) {
-  for (;;) {
+async function retry(action) {
+  while (true) {
     try {
       return await action();
     } catch (error) {
       if (!error.temporary) throw error;
     }
-    await pause(500);
+    await pause(RETRY_DELAY_MS);
   }
 }
 
+// Sends an HTTP request, and returns the response if it is successful. Without a `token`, the
+// session cookie identifies the user.
 async function request(path, { token, headers, ...options } = {}) {
   if (token) headers = { ...headers, authorization: `Bearer ${token}` };
   const response = await fetch(path, { ...options, headers }).catch(() => {
-    throw lost;
+    throw NO_CONNECTION;
   });
   if (response.ok) return response;
+
   const { detail = response.statusText } = await response.json().catch(() => ({}));
-  throw {
-    message: detail,
-    temporary: response.status === 429 || (response.status >= 500 && response.status !== 507),
-  };
+  throw { message: detail, temporary: isTemporaryStatus(response.status) };
 }
 
-class Client {
-  conversations = new Map();
-  blocked = new Set();
-  online = false;
-  #calls = new Map();
-  #lines = [];
-  #lastId = 0;
-  #listing = Promise.resolve();
-  #sending = Promise.resolve();
+// 507 means that the user's quota is used up, so unlike other server errors, it is not retried.
+const isTemporaryStatus = (status) => status === 429 || (status >= 500 && status !== 507);
 
-  constructor(name, token, { changed, failed }) {
-    Object.assign(this, { name, token, changed, failed });
-    // Unsent messages survive a reload of the page.
+// Returns the items of `firstPage` and of the pages after it, and stops once it has `maxItems`.
+// `loadPageAfter` gets the id of the last item so far.
+async function loadRemainingPages(firstPage, loadPageAfter, maxItems = Infinity) {
+  const items = [...firstPage];
+  let page = firstPage;
+  while (page.length === PAGE_SIZE && items.length < maxItems) {
+    page = await loadPageAfter(items.at(-1).id);
+    items.push(...page);
+  }
+  return items;
+}
+
+// A connection that reconnects by itself, and keeps a copy of the user's conversations up to date.
+// It calls `onChange` when there is something new to show, and `onError` after a permanent error.
+class Client {
+  // The conversations by id. Each has the fields that `GET /conversations` returns, and these:
+  // - `messages`: the loaded messages, oldest first
+  // - `firstOffset` and `offset`: the range of offsets that `messages` covers
+  // - `epoch`: the server's name for this history, which it needs to resume after `offset`
+  // - `receipts`: the offsets up to which messages count as `delivered` and as `read`
+  // - `socket`: the socket that is subscribed to the conversation
+  conversations = new Map();
+  blockedUsers = new Set();
+  // The messages that the server has not confirmed yet.
+  outbox;
+  isOnline = false;
+
+  #socket;
+  #silenceTimer;
+  #lastCommandId = 0;
+  #unsentCommands = [];
+  #replyHandlers = new Map();
+  #publishQueue = Promise.resolve();
+
+  #openId;
+  #inboxSocket;
+  #queuedSync;
+  #syncQueue = Promise.resolve();
+
+  constructor(name, token, { onChange, onError }) {
+    this.name = name;
+    this.token = token;
+    this.onChange = onChange;
+    this.onError = onError;
+
+    // Send the messages that were still unconfirmed when the page was reloaded.
     this.outbox = JSON.parse(sessionStorage.getItem(`outbox ${name}`)) ?? [];
-    this.outbox.forEach((draft) => this.#publish(draft));
+    for (const message of this.outbox) this.#publish(message);
+
     this.#connect();
   }
 
-  json = async (path, options) => (await request(path, { ...options, token: this.token })).json();
+  async fetchJson(path, options) {
+    const response = await request(path, { ...options, token: this.token });
+    return response.json();
+  }
 
-  // Changes members, blocks, or uploads, and then loads the lists again.
-  async change(method, path) {
+  // Sends a request that changes something, such as the members of a group, and then reloads the
+  // conversations and the blocked users.
+  async requestAndSync(method, path) {
     await request(path, { method, token: this.token });
-    await this.#list();
+    await this.#scheduleSync();
   }
 
+  // Sends a command over the socket, and returns the server's reply.
   call(method, parameters) {
-    if (!this.online && method !== "connect") return Promise.reject(lost);
-    // Commands that are called together share a frame, so the server checks all their subscriptions with one query.
-    if (!this.#lines.length) Promise.resolve().then(() => this.#flush());
-    this.#lines.push(JSON.stringify({ id: ++this.#lastId, [method]: parameters }));
-    return new Promise((resolve, reject) =>
-      this.#calls.set(this.#lastId, (reply) =>
-        reply.error ? reject(reply.error) : resolve(reply[method]),
-      ),
-    );
+    if (!this.isOnline && method !== "connect") return Promise.reject(NO_CONNECTION);
+
+    // Send all commands of this tick in one frame, so that the server can authorize all of their
+    // subscriptions with one query.
+    if (this.#unsentCommands.length === 0) Promise.resolve().then(() => this.#flushCommands());
+
+    this.#lastCommandId++;
+    const id = this.#lastCommandId;
+    this.#unsentCommands.push(JSON.stringify({ id, [method]: parameters }));
+
+    return new Promise((resolve, reject) => {
+      this.#replyHandlers.set(id, (reply) => {
+        if (reply.error) reject(reply.error);
+        else resolve(reply[method]);
+      });
+    });
   }
 
-  send(id, content) {
-    const client_id = crypto.getRandomValues(new BigUint64Array(1))[0].toString(36);
-    const draft = { channel: `chat:${id}`, data: { client_id, ...content } };
-    this.#setOutbox([...this.outbox, draft]);
-    return this.#publish(draft);
+  // Sends a message, and keeps it in the outbox until the server has accepted or refused it.
+  send(conversationId, content) {
+    const clientId = crypto.getRandomValues(new BigUint64Array(1))[0].toString(36);
+    const message = {
+      channel: `chat:${conversationId}`,
+      data: { client_id: clientId, ...content },
+    };
+
+    this.#setOutbox([...this.outbox, message]);
+    return this.#publish(message);
   }
 
-  follow(id) {
-    this.openId = id;
-    this.#list();
+  // Marks a conversation as open, so that it is subscribed to even if the user has too many.
+  follow(conversationId) {
+    this.#openId = conversationId;
+    this.#scheduleSync();
   }
 
-  async loadEarlier(conversation) {
-    const since = { offset: conversation.first, epoch: conversation.epoch };
+  isSubscribed(conversation) {
+    return conversation.socket === this.#socket;
+  }
+
+  async loadEarlierMessages(conversation) {
+    const since = { offset: conversation.firstOffset, epoch: conversation.epoch };
     const { publications } = await this.call("history", {
       channel: `chat:${conversation.id}`,
       since,
-      limit: 50,
+      limit: HISTORY_PAGE_SIZE,
       reverse: true,
     });
-    if (since.offset !== conversation.first) return;
+
+    // Drop the page if another call has added it in the meantime, or if the history was reset.
+    if (since.offset !== conversation.firstOffset) return;
+
     conversation.messages.unshift(...publications.reverse());
-    conversation.first -= publications.length;
-    this.changed();
+    conversation.firstOffset -= publications.length;
+    this.onChange();
   }
 
-  #flush() {
-    if (this.#lines.length) this.socket.send(this.#lines.splice(0).join("\n"));
+  #flushCommands() {
+    if (this.#unsentCommands.length === 0) return;
+
+    const commands = this.#unsentCommands.splice(0);
+    this.#socket.send(commands.join("\n"));
   }
 
-  // Sends one message at a time, so that none overtakes another. The server recognizes repeats.
-  #publish(draft) {
-    const sent = this.#sending.then(() => persist(() => this.call("publish", draft)));
-    this.#sending = sent
-      .catch(this.failed)
-      .then(() => this.#setOutbox(this.outbox.filter((other) => other !== draft)));
-    return sent;
+  // Publishes one message at a time, so that no message overtakes another. Retrying is safe,
+  // because the server recognizes a repeated message by its `client_id`.
+  #publish(message) {
+    const published = this.#publishQueue.then(() => retry(() => this.call("publish", message)));
+    this.#publishQueue = published
+      .catch(this.onError)
+      .then(() => this.#setOutbox(this.outbox.filter((other) => other !== message)));
+    return published;
   }
 
-  #setOutbox(drafts) {
-    sessionStorage.setItem(`outbox ${this.name}`, JSON.stringify((this.outbox = drafts)));
-    this.changed();
+  #setOutbox(messages) {
+    this.outbox = messages;
+    sessionStorage.setItem(`outbox ${this.name}`, JSON.stringify(messages));
+    this.onChange();
   }
 
   #connect() {
-    const socket = (this.socket = new WebSocket(
-      `${location.origin.replace("http", "ws")}/connection/websocket`,
-    ));
-    let silence;
-    const end = ({ code, reason } = {}) => {
-      clearTimeout(silence);
-      socket.onclose = socket.onmessage = null;
-      socket.close();
-      this.online = false;
-      this.#calls.forEach((answer) => answer({ error: lost }));
-      this.#calls.clear();
-      this.#lines = [];
-      this.changed();
-      if (code >= 3500) this.failed({ message: `Disconnected: ${reason}.` });
-      else setTimeout(() => this.#connect(), 300 + 700 * Math.random());
-    };
-    socket.onclose = end;
+    const socket = new WebSocket(`${location.origin.replace("http", "ws")}/connection/websocket`);
+    this.#socket = socket;
+
+    socket.onopen = () => this.#authenticate(socket);
+    socket.onclose = (event) => this.#handleDisconnect(socket, event);
     socket.onmessage = ({ data }) => {
-      // The server pings every 25 s, so a silent connection is dead.
-      clearTimeout(silence);
-      silence = setTimeout(end, 35_000);
-      data.split("\n").forEach((line) => this.#receive(JSON.parse(line)));
+      clearTimeout(this.#silenceTimer);
+      this.#silenceTimer = setTimeout(() => this.#handleDisconnect(socket), SILENCE_TIMEOUT_MS);
+
+      for (const line of data.split("\n")) this.#receive(JSON.parse(line));
     };
-    socket.onopen = () =>
-      this.call("connect", { token: this.token })
-        .then(() => {
-          this.online = true;
-          this.#list();
-        })
-        .catch(() => socket.close());
+  }
+
+  async #authenticate(socket) {
+    try {
+      await this.call("connect", { token: this.token });
+      this.isOnline = true;
+      this.#scheduleSync();
+    } catch {
+      socket.close();
+    }
+  }
+
+  // Fails all pending commands, and reconnects unless the close code forbids it.
+  #handleDisconnect(socket, { code, reason } = {}) {
+    clearTimeout(this.#silenceTimer);
+    socket.onmessage = null;
+    socket.onclose = null;
+    socket.close();
+
+    this.isOnline = false;
+    for (const handleReply of this.#replyHandlers.values()) handleReply({ error: NO_CONNECTION });
+    this.#replyHandlers.clear();
+    this.#unsentCommands = [];
+    this.onChange();
+
+    if (code >= FIRST_PERMANENT_CLOSE_CODE) {
+      this.onError({ message: `Disconnected: ${reason}.` });
+      return;
+    }
+
+    // The delay is random, so that the clients of a restarted server do not all return at once.
+    const delayMs = 300 + 700 * Math.random();
+    setTimeout(() => this.#connect(), delayMs);
   }
 
   #receive({ id, push, ...reply }) {
     if (id) {
-      this.#calls.get(id)(reply);
-      return this.#calls.delete(id);
+      this.#replyHandlers.get(id)(reply);
+      this.#replyHandlers.delete(id);
+    } else if (push) {
+      this.#applyPush(push);
+      this.onChange();
+    } else {
+      // An empty object is a ping, and the pong looks the same.
+      this.#socket.send("{}");
     }
-    if (!push) return this.socket.send("{}");
-    const [kind, name] = push.channel.split(":");
-    const conversation = this.conversations.get(name);
-    if (push.unsubscribe) this.conversations.delete(name);
-    if (push.unsubscribe || name.startsWith("@")) this.#list();
-    else if (kind === "receipts" && conversation) conversation.receipts = push.pub.data;
-    // A subscription that is repeated after an error may send messages again.
-    else if (push.pub.offset > conversation?.offset) {
-      conversation.messages.push(push.pub);
-      conversation.offset = push.pub.offset;
-    }
-    this.changed();
   }
 
-  // Subscribes to the conversations that this socket lacks, and forgets those that are gone.
-  #list() {
-    if (this.nextList) return this.nextList;
-    this.nextList = this.#listing
-      .then(() =>
-        persist(async () => {
-          this.nextList = null;
-          if (!this.online) return;
+  #applyPush({ channel, unsubscribe, pub: publication }) {
+    const [namespace, id] = channel.split(":");
+    if (unsubscribe) {
+      this.conversations.delete(id);
+      this.#scheduleSync();
+      return;
+    }
 
-          const { socket } = this;
-          if (this.inboxSocket !== socket)
-            await this.call("subscribe", { channel: `chat:@${this.name}` });
-          this.inboxSocket = socket;
+    // The user's inbox channel, such as `chat:@ada`, announces new conversations.
+    if (id.startsWith("@")) {
+      this.#scheduleSync();
+      return;
+    }
 
-          // Each request is repeated by itself. Starting again at the first page could hit the rate limit forever.
-          const load = (path) => persist(() => this.json(path));
-          this.blocked = new Set(await load("/blocks"));
-          const all = await load("/conversations");
-          for (let page = all; page.length === 100; all.push(...page))
-            page = await load(`/conversations?after=${all.at(-1).id}`);
-          this.conversations = new Map(
-            all.map((listed) => [
-              listed.id,
-              Object.assign(
-                this.conversations.get(listed.id) ?? { messages: [], receipts: {} },
-                listed,
-              ),
-            ]),
-          );
-          // A socket has at most 512 channels. The groups of a stranger must not displace other conversations.
-          const rank = ({ id, title, owner, read, socket }) =>
-            [
-              id === this.openId,
-              !title || owner === this.name,
-              !this.blocked.has(owner) && read > 0,
-              !this.blocked.has(owner) && socket,
-              !this.blocked.has(owner),
-              true,
-            ].findIndex(Boolean);
-          const ranked = [...this.conversations.values()].sort((a, b) => rank(a) - rank(b));
-          await Promise.all(
-            ranked.slice(200).map((conversation) => this.#unsubscribe(conversation)),
-          );
-          await Promise.all(
-            ranked.slice(0, 200).map((conversation) => this.#subscribe(conversation)),
-          );
-        }),
-      )
-      .catch(this.failed)
-      .then(this.changed);
-    // Each invitation causes a new list. Without a pause, a stranger could use up this user's requests.
-    this.#listing = this.nextList.then(() => pause(this.conversations.size));
-    return this.nextList;
+    const conversation = this.conversations.get(id);
+    if (!conversation) return;
+
+    if (namespace === "receipts") {
+      conversation.receipts = publication.data;
+      return;
+    }
+
+    // Skip messages that we already have. They can arrive again if a subscription is retried.
+    if (publication.offset > conversation.offset) {
+      conversation.messages.push(publication);
+      conversation.offset = publication.offset;
+    }
+  }
+
+  // Runs `#sync` after the current one has finished. Callers share a run that has not started yet.
+  #scheduleSync() {
+    if (this.#queuedSync) return this.#queuedSync;
+
+    const startSync = () => {
+      this.#queuedSync = null;
+      return this.#sync();
+    };
+    this.#queuedSync = this.#syncQueue
+      .then(() => retry(startSync))
+      .catch(this.onError)
+      .then(this.onChange);
+
+    // Every invitation triggers a sync, so a stranger could use up this user's rate limit by
+    // sending many. To prevent that, pause between syncs for one millisecond per conversation.
+    this.#syncQueue = this.#queuedSync.then(() => pause(this.conversations.size));
+    return this.#queuedSync;
+  }
+
+  // Reloads the blocked users and the conversations, and updates the subscriptions to match.
+  async #sync() {
+    if (!this.isOnline) return;
+
+    await this.#subscribeToInbox();
+    await this.#reloadLists();
+
+    const ranked = [...this.conversations.values()].sort((a, b) => this.#rank(a) - this.#rank(b));
+    const wanted = ranked.slice(0, MAX_SUBSCRIBED_CONVERSATIONS);
+    const surplus = ranked.slice(MAX_SUBSCRIBED_CONVERSATIONS);
+    await Promise.all(surplus.map((conversation) => this.#unsubscribe(conversation)));
+    await Promise.all(wanted.map((conversation) => this.#subscribe(conversation)));
+  }
+
+  async #subscribeToInbox() {
+    const socket = this.#socket;
+    if (this.#inboxSocket === socket) return;
+
+    await this.call("subscribe", { channel: `chat:@${this.name}` });
+    this.#inboxSocket = socket;
+  }
+
+  async #reloadLists() {
+    // Retry each request separately. If a failure sent us back to the first page, a long list
+    // could hit the rate limit on every attempt.
+    const load = (path) => retry(() => this.fetchJson(path));
+
+    this.blockedUsers = new Set(await load("/blocks"));
+
+    const firstPage = await load("/conversations");
+    const summaries = await loadRemainingPages(firstPage, (id) =>
+      load(`/conversations?after=${id}`),
+    );
+
+    const conversations = new Map();
+    for (const summary of summaries) {
+      const conversation = this.conversations.get(summary.id) ?? { messages: [], receipts: {} };
+      conversations.set(summary.id, Object.assign(conversation, summary));
+    }
+    this.conversations = conversations;
+  }
+
+  // Decides which conversations get a subscription if there are too many: lower ranks come first.
+  // Anybody can add this user to groups, so groups that the user has never read rank behind the
+  // user's other conversations, and cannot displace them.
+  #rank({ id, title, owner, read, socket }) {
+    if (id === this.#openId) return 0;
+    if (!title || owner === this.name) return 1;
+    if (this.blockedUsers.has(owner)) return 5;
+    if (read > 0) return 2;
+    return socket ? 3 : 4;
   }
 
   async #unsubscribe(conversation) {
-    if (conversation.socket !== this.socket) return;
+    if (!this.isSubscribed(conversation)) return;
+
     conversation.socket = null;
-    for (const kind of ["chat", "receipts"])
-      await this.call("unsubscribe", { channel: `${kind}:${conversation.id}` });
+    await this.call("unsubscribe", { channel: `chat:${conversation.id}` });
+    await this.call("unsubscribe", { channel: `receipts:${conversation.id}` });
   }
 
   async #subscribe(conversation) {
-    const { id, offset, epoch } = conversation;
-    const { socket } = this;
-    if (conversation.socket === socket) return;
+    if (this.isSubscribed(conversation)) return;
 
-    const messages = this.call("subscribe", {
-      channel: `chat:${id}`,
-      recover: !!epoch,
-      offset,
-      epoch,
-    }).then((start) => {
-      // The app is new, or the database has lost messages in a restore or a failover.
-      if (!start.recovered)
-        Object.assign(conversation, {
-          messages: [],
-          offset: start.offset,
-          first: start.offset + 1,
-          epoch: start.epoch,
-        });
-    });
+    const socket = this.#socket;
     try {
-      await Promise.all([messages, this.call("subscribe", { channel: `receipts:${id}` })]);
+      await Promise.all([
+        this.#subscribeToMessages(conversation),
+        this.call("subscribe", { channel: `receipts:${conversation.id}` }),
+      ]);
       conversation.socket = socket;
     } catch (error) {
-      // The user was removed after the list was loaded.
-      if (error.code === 103) this.conversations.delete(id);
-      else throw error;
+      if (error.code !== PERMISSION_DENIED) throw error;
+
+      // The user was removed from the conversation after we had loaded the list.
+      this.conversations.delete(conversation.id);
     }
+  }
+
+  // Subscribes to new messages, and asks the server to also send those that we have missed.
+  async #subscribeToMessages(conversation) {
+    const { id, offset, epoch } = conversation;
+    const reply = await this.call("subscribe", {
+      channel: `chat:${id}`,
+      recover: Boolean(epoch),
+      offset,
+      epoch,
+    });
+    if (reply.recovered) return;
+
+    // Either this is the first subscription, or the database has lost messages in a restore or a
+    // failover. In both cases, start without messages at the server's current position.
+    conversation.messages = [];
+    conversation.offset = reply.offset;
+    conversation.firstOffset = reply.offset + 1;
+    conversation.epoch = reply.epoch;
   }
 }

@@ -1,13 +1,30 @@
-// Shows the phone of the user who has signed in. In the demo, an operator also gets Bob's phone.
+// Starts the page by showing the phone of the user who has signed in. In the demo, an operator also
+// gets Bob's phone, and a button that cuts all connections.
+//
+// Uses `Phone` from `phone.js`, `signedIn` from `sign_in.html`, and the helpers of `shared.js`.
 
-const { name, role } = await signedIn;
-const post = (path, body) => fetchJson(path, { method: "POST", body: JSON.stringify(body) });
-const bob = role === "operator" && name !== "bob" && (await post("/demo/bob").catch(() => null));
-if (bob) {
-  const { id } = await post("/conversations", { members: ["bob"] });
-  showPhone(name, undefined, id);
-  showPhone("bob", bob.token, id);
-  Object.assign($("cut"), { hidden: false, onclick: () => fetch("/demo/cut", { method: "POST" }) });
-} else {
-  showPhone(name);
+function postJson(path, body) {
+  return fetchJson(path, { method: "POST", body: JSON.stringify(body) });
 }
+
+// Returns an object with Bob's `token`, or `null` if this user does not get Bob's phone.
+async function signInAsBob({ name, role }) {
+  if (role !== "operator" || name === "bob") return null;
+
+  // The request fails if the server is not running the demo.
+  return postJson("/demo/bob").catch(() => null);
+}
+
+async function showDemo(name, bobToken) {
+  const { id } = await postJson("/conversations", { members: ["bob"] });
+  new Phone(name).show(id);
+  new Phone("bob", bobToken).show(id);
+
+  $("cut").hidden = false;
+  $("cut").onclick = () => fetch("/demo/cut", { method: "POST" });
+}
+
+const account = await signedIn;
+const bob = await signInAsBob(account);
+if (bob) await showDemo(account.name, bob.token);
+else new Phone(account.name).show();

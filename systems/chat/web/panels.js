@@ -1,124 +1,156 @@
-// The panels of a phone. Each returns its elements. `act` sends a request, and then shows the panel again.
+// The panels that a phone shows for the details of a conversation, and for the user's settings.
+// Each panel is an array of nodes. Its buttons call `submit(method, path)`, which sends a request
+// and then shows the panel again.
+//
+// Defines `renderDirectPanel`, `loadGroupPanel`, and `loadSettingsPanel`. Uses `loadRemainingPages`
+// from `client.js`, and the helpers of `shared.js`.
 
-const button = (label, subject, onclick) =>
-  element("button", { onclick, ariaLabel: `${label} ${subject}` }, label);
-const row = (text, note, ...buttons) =>
-  element(
-    "div",
-    { className: "row" },
-    element("span", { className: "grow" }, text, element("small", {}, note)),
-    ...buttons,
-  );
+const MAX_SETTINGS_ROWS = 1000;
 
-function blockButton(client, user, act) {
-  const isBlocked = client.blocked.has(user);
-  return button(isBlocked ? "Unblock" : "Block", user, () =>
-    act(isBlocked ? "DELETE" : "PUT", `/blocks/${user}`),
-  );
-}
+function renderDirectPanel(client, peer, submit) {
+  const note = client.blockedUsers.has(peer) ? "blocked" : "";
+  const explanation =
+    "A blocked user cannot write to you or add you to groups. " +
+    "In groups that you share, their messages are hidden.";
 
-function directPanel(client, peer, act) {
-  const effect =
-    "A blocked user cannot write to you or add you to groups. In groups that you share, their messages are hidden.";
   return [
     element("h2", {}, "Direct conversation"),
-    withKey(
-      peer,
-      row(peer, client.blocked.has(peer) ? "blocked" : "", blockButton(client, peer, act)),
-    ),
-    element("p", { className: "soft" }, effect),
+    withKey(peer, renderRow(peer, note, renderBlockButton(client, peer, submit))),
+    element("p", { className: "soft" }, explanation),
   ];
 }
 
-async function groupPanel(client, { id, owner }, act) {
-  const path = `/conversations/${id}/members`;
-  const members = Object.keys(await client.json(path));
-  const isOwner = owner === client.name;
+async function loadGroupPanel(client, group, submit) {
+  const members = Object.keys(await client.fetchJson(membersPath(group)));
+  const leaveGroup = () => {
+    const question =
+      "Leave this group? Nobody can add you again until you allow it in your settings.";
+    if (confirm(question)) submit("DELETE", `${membersPath(group)}/${client.name}`);
+  };
 
-  const rows = members.map((user) => {
-    const isSelf = user === client.name;
-    const notes = [
-      isSelf && "you",
-      user === owner && "owner",
-      client.blocked.has(user) && "blocked",
-    ].filter(Boolean);
-    const remove = isOwner ? button("Remove", user, () => act("DELETE", `${path}/${user}`)) : "";
-    return withKey(
-      user,
-      row(user, notes.join(" · "), ...(isSelf ? [] : [blockButton(client, user, act), remove])),
-    );
-  });
+  return [
+    element("h2", {}, members.length === 1 ? "1 member" : `${members.length} members`),
+    ...members.map((member) => withKey(member, renderMemberRow(client, group, member, submit))),
+    group.owner === client.name ? renderAddMemberForm(group, submit) : "",
+    element("button", { onclick: leaveGroup }, "Leave group"),
+  ];
+}
 
+const membersPath = (group) => `/conversations/${group.id}/members`;
+
+function renderMemberRow(client, group, member, submit) {
+  const isSelf = member === client.name;
+
+  const notes = [];
+  if (isSelf) notes.push("you");
+  if (member === group.owner) notes.push("owner");
+  if (client.blockedUsers.has(member)) notes.push("blocked");
+
+  const row = renderRow(member, notes.join(" · "));
+  if (isSelf) return row;
+
+  row.append(renderBlockButton(client, member, submit));
+  if (group.owner === client.name) {
+    const removeMember = () => submit("DELETE", `${membersPath(group)}/${member}`);
+    row.append(renderButton("Remove", member, removeMember));
+  }
+  return row;
+}
+
+function renderAddMemberForm(group, submit) {
   const input = element("input", {
     placeholder: "Name",
     ariaLabel: "New member",
     autocapitalize: "none",
     required: true,
   });
-  const add = element("form", { className: "row" }, input, element("button", {}, "Add member"));
-  add.onsubmit = (event) => {
-    event.preventDefault();
-    act("PUT", `${path}/${encodeURIComponent(input.value.trim().toLowerCase())}`);
-  };
 
-  const leave = () =>
-    confirm("Leave this group? Nobody can add you again until you allow it in your settings.") &&
-    act("DELETE", `${path}/${client.name}`);
-  return [
-    element("h2", {}, members.length === 1 ? "1 member" : `${members.length} members`),
-    ...rows,
-    isOwner ? add : "",
-    element("button", { onclick: leave }, "Leave group"),
-  ];
+  const form = element("form", { className: "row" }, input, element("button", {}, "Add member"));
+  form.onsubmit = (event) => {
+    event.preventDefault();
+    const member = input.value.trim().toLowerCase();
+    submit("PUT", `${membersPath(group)}/${encodeURIComponent(member)}`);
+  };
+  return form;
 }
 
-async function settingsPanel(client, act) {
-  const departures = await client.json("/departures");
-  for (
-    let page = departures;
-    page.length === 100 && departures.length < 1000;
-    departures.push(...page)
-  ) {
-    page = await client.json(`/departures?after=${departures.at(-1).id}`);
-  }
-
-  const { used, quota, attachments } = await client.json("/attachments");
-  for (
-    let page = attachments;
-    page.length === 100 && attachments.length < 1000;
-    attachments.push(...page)
-  ) {
-    page = (await client.json(`/attachments?after=${attachments.at(-1).id}`)).attachments;
-  }
-  attachments.sort((a, b) => b.size - a.size);
-
-  const size = (bytes) =>
-    bytes < 1e6
-      ? `${Math.ceil(bytes / 1e3)} kB`
-      : `${(bytes / 1e6).toLocaleString([], { maximumFractionDigits: 1 })} MB`;
-  const uploads = attachments.map(({ id, type, size: bytes, at }) => {
-    const remove = () =>
-      confirm("Delete this upload for all members?") && act("DELETE", `/attachments/${id}`);
-    return row(
-      type,
-      `${size(bytes)} · ${new Date(at).toLocaleDateString()}`,
-      button("Delete", type, remove),
-    );
-  });
-  const blocks = [...client.blocked].map((user) => row(user, "", blockButton(client, user, act)));
-  const groups = departures.map(({ id, title }) =>
-    row(
-      title,
-      "Its owner cannot add you again.",
-      button("Allow", title, () => act("DELETE", `/departures/${id}`)),
-    ),
-  );
+async function loadSettingsPanel(client, submit) {
+  const leftGroups = await loadLeftGroups(client);
+  const { used, quota, attachments } = await loadAttachments(client);
+  const largestFirst = attachments.sort((a, b) => b.size - a.size);
 
   return [
     element("h2", {}, "Blocked users"),
-    ...(blocks.length ? blocks : [element("p", { className: "soft" }, "You have blocked nobody.")]),
-    ...(groups.length ? [element("h2", {}, "Groups that you have left"), ...groups] : []),
-    element("h2", {}, `Your uploads: ${size(used)} of ${size(quota)}`),
-    ...uploads,
+    ...renderBlockedUsers(client, submit),
+    ...renderLeftGroups(leftGroups, submit),
+    element("h2", {}, `Your uploads: ${formatSize(used)} of ${formatSize(quota)}`),
+    ...largestFirst.map((attachment) => renderAttachmentRow(attachment, submit)),
   ];
+}
+
+async function loadLeftGroups(client) {
+  const firstPage = await client.fetchJson("/departures");
+  const loadPageAfter = (id) => client.fetchJson(`/departures?after=${id}`);
+  return loadRemainingPages(firstPage, loadPageAfter, MAX_SETTINGS_ROWS);
+}
+
+async function loadAttachments(client) {
+  const { used, quota, attachments: firstPage } = await client.fetchJson("/attachments");
+  const loadPageAfter = async (id) => {
+    const page = await client.fetchJson(`/attachments?after=${id}`);
+    return page.attachments;
+  };
+
+  const attachments = await loadRemainingPages(firstPage, loadPageAfter, MAX_SETTINGS_ROWS);
+  return { used, quota, attachments };
+}
+
+function renderBlockedUsers(client, submit) {
+  const users = [...client.blockedUsers];
+  if (users.length === 0) return [element("p", { className: "soft" }, "You have blocked nobody.")];
+
+  return users.map((user) => renderRow(user, "", renderBlockButton(client, user, submit)));
+}
+
+function renderLeftGroups(groups, submit) {
+  if (groups.length === 0) return [];
+
+  const rows = groups.map(({ id, title }) => {
+    const allowButton = renderButton("Allow", title, () => submit("DELETE", `/departures/${id}`));
+    return renderRow(title, "Its owner cannot add you again.", allowButton);
+  });
+  return [element("h2", {}, "Groups that you have left"), ...rows];
+}
+
+function renderAttachmentRow({ id, type, size, at }, submit) {
+  const deleteAttachment = () => {
+    if (confirm("Delete this upload for all members?")) submit("DELETE", `/attachments/${id}`);
+  };
+
+  const note = `${formatSize(size)} · ${new Date(at).toLocaleDateString()}`;
+  return renderRow(type, note, renderButton("Delete", type, deleteAttachment));
+}
+
+function renderBlockButton(client, user, submit) {
+  const path = `/blocks/${user}`;
+  if (client.blockedUsers.has(user)) {
+    return renderButton("Unblock", user, () => submit("DELETE", path));
+  }
+  return renderButton("Block", user, () => submit("PUT", path));
+}
+
+// Many rows have a button with the same label, so screen readers also get the button's subject, as
+// in "Block eve".
+function renderButton(label, subject, onclick) {
+  return element("button", { onclick, ariaLabel: `${label} ${subject}` }, label);
+}
+
+function renderRow(text, note, ...buttons) {
+  const label = element("span", { className: "grow" }, text, element("small", {}, note));
+  return element("div", { className: "row" }, label, ...buttons);
+}
+
+function formatSize(bytes) {
+  if (bytes < 1e6) return `${Math.ceil(bytes / 1e3)} kB`;
+  return `${(bytes / 1e6).toLocaleString([], { maximumFractionDigits: 1 })} MB`;
 }

@@ -1,288 +1,471 @@
-// Shows the conversations of one user.
+// One user's phone, which shows the list of conversations, the messages of one conversation, or a
+// panel.
+//
+// Defines `Phone`. Uses `Client`, `request`, `retry`, and `HISTORY_PAGE_SIZE` from `client.js`, the
+// panels of `panels.js`, and the helpers of `shared.js`.
 
-function showPhone(name, token, openId) {
-  const phone = cloneTemplate("phone");
-  const $ = (selector) => phone.querySelector(selector);
-  const failed = (error) => ($(".error").textContent = error.message);
-  const bubbles = new WeakMap();
-  let frame;
-  let recorder;
-  let isCatchingUp;
-  let hasPanel;
-  let online = 0;
-  // A hidden tab gets no frames, so its messages are delivered but not read.
-  const changed = () =>
-    (frame ??= requestAnimationFrame(() => {
-      frame = null;
-      draw();
-    }));
-  const client = new Client(name, token, { changed, failed });
-  const current = () => client.conversations.get(openId);
-  const peerOf = ({ id, title }) => (title ? null : id.split(".").find((user) => user !== name));
-  const titleOf = (conversation) => conversation.title ?? peerOf(conversation);
+const PRESENCE_INTERVAL_MS = 2000;
+const CATCH_UP_PAUSE_MS = 500;
 
-  function open(id) {
-    drafts.open(id);
-    client.follow((openId = id));
-    hasPanel = false;
-    online = 0;
-    $(".error").textContent = "";
-    showPresence();
-    changed();
-  }
+class Phone {
+  #root = cloneTemplate("phone");
+  #name;
+  #client;
+  #drafts;
+  // The `<li>` element of each message that has been shown.
+  #bubbles = new WeakMap();
+  #recorder;
 
-  function draw() {
-    const conversation = current();
-    $(".live").dataset.on = client.online;
-    $(".live").textContent = client.online ? "connected" : "connecting";
-    $(".bar strong").textContent = conversation ? titleOf(conversation) : "Conversations";
-    if (conversation?.title)
-      $(".presence").textContent =
-        `Group of ${conversation.owner}${online ? ` · ${online} online` : ""}`;
-    else $(".presence").textContent = conversation && online > 1 ? "online" : "";
+  #openId;
+  #onlineCount = 0;
+  #isPanelOpen = false;
+  #isRenderScheduled = false;
+  #isCatchingUp = false;
 
-    // The open conversation is gone, because the user has left it or was removed.
-    if (openId && !conversation) hasPanel = false;
-    phone.dataset.view = hasPanel ? "panel" : conversation ? "messages" : "list";
-    phone.classList.toggle("blocked", !!conversation && client.blocked.has(peerOf(conversation)));
-    $(".back").ariaLabel = hasPanel ? "Back" : "All conversations";
-    $(".more").textContent = !conversation
-      ? "Settings"
-      : conversation.title
-        ? "Members"
-        : "Details";
-
-    if (conversation || hasPanel) $("nav").replaceChildren();
-    if (hasPanel && !conversation) $(".bar strong").textContent = "Settings";
-    else if (conversation) drawMessages(conversation);
-    else drawList();
-  }
-
-  function drawList() {
-    const rows = [...client.conversations.values()].map((conversation) => ({
-      conversation,
-      last: lastOf(conversation),
-    }));
-    // A blocked user must not attract attention.
-    const time = (last) => (!last || client.blocked.has(last.user) ? 0 : last.at);
-    rows.sort((a, b) => time(b.last) - time(a.last));
-    replaceRows(
-      $("nav"),
-      rows.map(({ conversation, last }) => {
-        const { id, title, offset = 0, read } = conversation;
-        const text = client.blocked.has(last?.user) ? "Blocked" : (last?.text ?? "No messages yet");
-        // Anybody can choose the title of a group, so a group must never look like a user.
-        const row = element(
-          "button",
-          { onclick: () => open(id) },
-          element(
-            "span",
-            { className: title ? "avatar group" : "avatar", ariaHidden: "true" },
-            title ? cloneTemplate("group-icon") : titleOf(conversation)[0],
-          ),
-          element("strong", {}, element("bdi", {}, titleOf(conversation))),
-          element("b", {}, (time(last) && Math.max(offset, conversation.last, read) - read) || ""),
-          element(
-            "small",
-            {},
-            title ? "Group · " : "",
-            title && last ? `${last.user}: ` : "",
-            element("bdi", {}, text),
-          ),
-        );
-        return withKey(id, row);
-      }),
-    );
-  }
-
-  function lastOf({ messages, last, preview }) {
-    const message = messages.at(-1);
-    if (!(message?.offset > last)) return preview;
-    return {
-      user: message.info.user,
-      text: message.data.text || "Sent an attachment.",
-      at: Number(message.tags.at),
-    };
-  }
-
-  async function openPanel() {
-    const id = openId;
-    const conversation = current();
-    const act = (method, path) =>
-      client
-        .change(method, path)
-        .then(() => hasPanel && id === openId && (!conversation || current()) && openPanel())
-        .catch(failed);
-    const panel = !conversation
-      ? settingsPanel(client, act)
-      : conversation.title
-        ? groupPanel(client, conversation, act)
-        : directPanel(client, peerOf(conversation), act);
-    const nodes = await panel;
-    if (id !== openId) return;
-
-    replaceRows($(".panel"), nodes);
-    $(".error").textContent = "";
-    hasPanel = true;
-    changed();
-  }
-
-  function drawMessages(conversation) {
-    const { id, messages, first } = conversation;
-    const stored = new Set(
-      messages.filter(({ info }) => info.user === name).map(({ data }) => data.client_id),
-    );
-    const waiting = client.outbox.filter(
-      ({ channel, data }) => channel === `chat:${id}` && !stored.has(data.client_id),
-    );
-    const nodes = [...messages, ...waiting].map((message) => bubble(message, conversation));
-    // Bubbles stay in the document, so that their videos go on playing.
-    const list = $("ol");
-    nodes.forEach(
-      (node, index) =>
-        list.children[index] === node || list.insertBefore(node, list.children[index]),
-    );
-    while (list.children.length > nodes.length) list.lastChild.remove();
-    $(".earlier").hidden = !(first > 1);
-    if (!isCatchingUp && client.online && conversation.socket === client.socket)
-      catchUp(conversation);
-  }
-
-  // Loads the history and reports what was read, at most twice per second.
-  async function catchUp(conversation) {
-    const { id, offset, read, first, messages } = conversation;
-    const lacksHistory = first > 1 && messages.length < 50;
-    if (!lacksHistory && offset <= read) return;
-    isCatchingUp = true;
-    try {
-      if (lacksHistory) await client.loadEarlier(conversation);
-      await client.call("rpc", { method: "read", data: { channel: `chat:${id}`, offset } });
-      conversation.read = offset;
-    } catch (error) {
-      if (!error.temporary) failed(error);
-    }
-    await pause(500);
-    isCatchingUp = false;
-    changed();
-  }
-
-  function bubble(message, { title, receipts }) {
-    const { offset, data, info, tags } = message;
-    const isOwn = !info || info.user === name;
-    if (!bubbles.has(message)) {
-      const time = new Date(Number(tags?.at ?? Date.now())).toLocaleTimeString([], {
-        timeStyle: "short",
-      });
-      bubbles.set(
-        message,
-        element(
-          "li",
-          { className: isOwn ? "own" : "" },
-          title && !isOwn ? element("b", {}, info.user) : "",
-          data.attachment?.url ? media(data.attachment) : "",
-          element("span", { dir: "auto" }, data.text ?? "Attachment"),
-          element("small", {}, time, isOwn ? element("i") : ""),
-        ),
-      );
-    }
-    bubbles.get(message).classList.toggle("blocked", !!title && client.blocked.has(info?.user));
-    const ticks = bubbles.get(message).querySelector("i");
-    const state = offset
-      ? (["read", "delivered"].find((state) => offset <= receipts[state]) ?? "sent")
-      : "waiting";
-    if (ticks) ticks.title = ticks.dataset.state = state;
-    return bubbles.get(message);
-  }
-
-  function media({ type, url }) {
-    const node = element(type.split("/")[0].replace("image", "img"), {
-      controls: true,
-      alt: "A picture",
+  // The user who has signed in needs no `token`, because the browser sends the session cookie.
+  constructor(name, token) {
+    this.#name = name;
+    this.#client = new Client(name, token, {
+      onChange: () => this.#scheduleRender(),
+      onError: this.#showError,
     });
-    const gone = () =>
-      node.replaceWith(element("em", { className: "soft" }, "The attachment is not available."));
-    node.onerror = gone;
-    // An element sends the cookie, but cannot send a token.
-    if (token)
-      persist(() => request(url, { token })).then(
-        async (file) => (node.src = URL.createObjectURL(await file.blob())),
-        gone,
-      );
-    else node.src = url;
-    return node;
+    this.#drafts = new Drafts(this.#find(".write").elements.text, name);
+
+    const label = `${name}’s phone`;
+    this.#root.ariaLabel = label;
+    this.#find("h2").textContent = label;
+    this.#addEventHandlers();
   }
 
-  async function showPresence() {
-    const conversation = current();
-    if (!conversation) return;
+  // Adds the phone to the page, and opens a conversation, or the list if there is no id.
+  show(conversationId) {
+    setInterval(() => {
+      if (!document.hidden) this.#refreshPresence();
+    }, PRESENCE_INTERVAL_MS);
 
-    const answer = await client.call("presence", { channel: `chat:${openId}` }).catch(() => null);
-    if (conversation !== current()) return;
-
-    online = Object.keys(answer?.presence ?? {}).length;
-    changed();
+    document.querySelector("main").append(this.#root);
+    this.#open(conversationId);
   }
 
-  async function attach(id, file) {
-    const upload = await persist(() =>
-      client.json(`/conversations/${id}/attachments`, { method: "POST", body: file }),
-    );
-    await client.send(id, { attachment: upload.id });
+  // The open conversation, if there is one.
+  get #conversation() {
+    return this.#client.conversations.get(this.#openId);
   }
 
-  async function record() {
-    if (recorder?.state === "recording") return recorder.stop();
-    const id = openId;
-    const microphone = await navigator.mediaDevices.getUserMedia({ audio: true });
-    recorder = new MediaRecorder(microphone);
-    recorder.ondataavailable = ({ data }) => {
-      microphone.getTracks().forEach((track) => track.stop());
-      $(".record").ariaPressed = false;
-      attach(id, data).catch(failed);
-    };
-    recorder.start();
-    $(".record").ariaPressed = true;
+  #find(selector) {
+    return this.#root.querySelector(selector);
   }
 
-  const { text, file } = $(".write").elements;
-  const drafts = new Drafts(text, name);
-  $(".write").onsubmit = (event) => {
-    event.preventDefault();
-    const { value } = text;
-    const id = openId;
-    // By the time that a message is refused, another conversation can be open.
-    client.send(id, { text: value }).catch(() => drafts.set(id, drafts.get(id) || value));
-    text.value = $(".error").textContent = "";
-    $(".log").scrollTop = 0;
+  #showError = (error) => {
+    this.#find(".error").textContent = error.message;
   };
-  $(".new").onsubmit = (event) => {
+
+  #clearError() {
+    this.#find(".error").textContent = "";
+  }
+
+  // Returns the other user of a direct conversation, whose id looks like `ada.bob`. Only groups
+  // have a title, and for them, this returns `null`.
+  #peerOf({ id, title }) {
+    if (title) return null;
+    return id.split(".").find((user) => user !== this.#name);
+  }
+
+  #titleOf(conversation) {
+    return conversation.title ?? this.#peerOf(conversation);
+  }
+
+  // The user's actions
+
+  #addEventHandlers() {
+    const fileInput = this.#find(".write").elements.file;
+    fileInput.onchange = async () => {
+      await this.#sendAttachment(this.#openId, fileInput.files[0]).catch(this.#showError);
+      fileInput.value = "";
+    };
+    this.#find(".attach").onclick = () => fileInput.click();
+
+    // Browsers offer the microphone only over HTTPS and on localhost.
+    this.#find(".record").hidden = !navigator.mediaDevices;
+    this.#find(".record").onclick = () => this.#toggleRecording().catch(this.#showError);
+
+    this.#find(".write").onsubmit = (event) => this.#sendText(event);
+    this.#find(".new").onsubmit = (event) => this.#startConversation(event);
+    this.#find(".back").onclick = () => this.#open(this.#isPanelOpen ? this.#openId : null);
+    this.#find(".more").onclick = () => {
+      if (!this.#conversation) this.#openId = null;
+      this.#openPanel().catch(this.#showError);
+    };
+    this.#find(".earlier").onclick = () => {
+      this.#client.loadEarlierMessages(this.#conversation).catch(this.#showError);
+    };
+  }
+
+  #open(conversationId) {
+    this.#drafts.open(conversationId);
+    this.#openId = conversationId;
+    this.#client.follow(conversationId);
+
+    this.#isPanelOpen = false;
+    this.#onlineCount = 0;
+    this.#clearError();
+    this.#refreshPresence();
+    this.#scheduleRender();
+  }
+
+  #startConversation(event) {
     event.preventDefault();
-    const { members, group } = Object.fromEntries(new FormData(event.target));
+    const form = event.target;
+    const { members, group } = Object.fromEntries(new FormData(form));
     const body = JSON.stringify({
       members: members.toLowerCase().match(/[^\s,]+/g) ?? [],
       title: group || null,
     });
-    client.json("/conversations", { method: "POST", body }).then(({ id }) => {
-      $(".new").reset();
-      open(id);
-    }, failed);
+
+    this.#client.fetchJson("/conversations", { method: "POST", body }).then(({ id }) => {
+      form.reset();
+      this.#open(id);
+    }, this.#showError);
+  }
+
+  #sendText(event) {
+    event.preventDefault();
+    const input = event.target.elements.text;
+    const text = input.value;
+    const id = this.#openId;
+
+    // If the server refuses the message, make its text a draft again, unless there is a newer one.
+    // The text cannot simply go into the input, because another conversation may be open by then.
+    const restoreDraft = () => this.#drafts.set(id, this.#drafts.get(id) || text);
+    this.#client.send(id, { text }).catch(restoreDraft);
+
+    input.value = "";
+    this.#clearError();
+    // The log is a reversed column, so position 0 shows the newest message.
+    this.#find(".log").scrollTop = 0;
+  }
+
+  async #sendAttachment(conversationId, file) {
+    const path = `/conversations/${conversationId}/attachments`;
+    const upload = await retry(() => this.#client.fetchJson(path, { method: "POST", body: file }));
+    await this.#client.send(conversationId, { attachment: upload.id });
+  }
+
+  // Starts to record a voice note, or stops the recording and sends it.
+  async #toggleRecording() {
+    if (this.#recorder?.state === "recording") {
+      this.#recorder.stop();
+      return;
+    }
+
+    const conversationId = this.#openId;
+    const microphone = await navigator.mediaDevices.getUserMedia({ audio: true });
+    this.#recorder = new MediaRecorder(microphone);
+    this.#recorder.ondataavailable = ({ data }) => {
+      for (const track of microphone.getTracks()) track.stop();
+      this.#find(".record").ariaPressed = false;
+      this.#sendAttachment(conversationId, data).catch(this.#showError);
+    };
+
+    this.#recorder.start();
+    this.#find(".record").ariaPressed = true;
+  }
+
+  // Shows the details of the open conversation, or the settings if no conversation is open.
+  async #openPanel() {
+    const id = this.#openId;
+    const conversation = this.#conversation;
+    const submit = async (method, path) => {
+      try {
+        await this.#client.requestAndSync(method, path);
+        const isConversationGone = conversation && !this.#conversation;
+        const isStillOpen = this.#isPanelOpen && id === this.#openId;
+        if (isStillOpen && !isConversationGone) await this.#openPanel();
+      } catch (error) {
+        this.#showError(error);
+      }
+    };
+
+    const nodes = await this.#loadPanel(conversation, submit);
+    if (id !== this.#openId) return;
+
+    replaceRows(this.#find(".panel"), nodes);
+    this.#clearError();
+    this.#isPanelOpen = true;
+    this.#scheduleRender();
+  }
+
+  #loadPanel(conversation, submit) {
+    if (!conversation) return loadSettingsPanel(this.#client, submit);
+    if (conversation.title) return loadGroupPanel(this.#client, conversation, submit);
+    return renderDirectPanel(this.#client, this.#peerOf(conversation), submit);
+  }
+
+  // Background requests
+
+  async #refreshPresence() {
+    const conversation = this.#conversation;
+    if (!conversation) return;
+
+    const channel = `chat:${this.#openId}`;
+    const reply = await this.#client.call("presence", { channel }).catch(() => null);
+    if (conversation !== this.#conversation) return;
+
+    this.#onlineCount = Object.keys(reply?.presence ?? {}).length;
+    this.#scheduleRender();
+  }
+
+  // Loads earlier messages if fewer than a page are shown, and marks the conversation as read. This
+  // sends its requests at most twice per second.
+  async #catchUp(conversation) {
+    const { id, offset, read, firstOffset, messages } = conversation;
+    const needsHistory = firstOffset > 1 && messages.length < HISTORY_PAGE_SIZE;
+    if (!needsHistory && offset <= read) return;
+
+    this.#isCatchingUp = true;
+    try {
+      if (needsHistory) await this.#client.loadEarlierMessages(conversation);
+      await this.#client.call("rpc", { method: "read", data: { channel: `chat:${id}`, offset } });
+      conversation.read = offset;
+    } catch (error) {
+      if (!error.temporary) this.#showError(error);
+    }
+
+    await pause(CATCH_UP_PAUSE_MS);
+    this.#isCatchingUp = false;
+    this.#scheduleRender();
+  }
+
+  // Rendering
+
+  // Rendering is what marks messages as read. A hidden tab gets no animation frames, so its
+  // messages stay unread until the user returns.
+  #scheduleRender() {
+    if (this.#isRenderScheduled) return;
+
+    this.#isRenderScheduled = true;
+    requestAnimationFrame(() => {
+      this.#isRenderScheduled = false;
+      this.#render();
+    });
+  }
+
+  #render() {
+    const conversation = this.#conversation;
+
+    // Close the panel of a group that the user has left, or was removed from.
+    if (this.#openId && !conversation) this.#isPanelOpen = false;
+
+    const view = this.#chooseView(conversation);
+    const isPeerBlocked = conversation && this.#client.blockedUsers.has(this.#peerOf(conversation));
+    this.#root.dataset.view = view;
+    this.#root.classList.toggle("blocked", Boolean(isPeerBlocked));
+    this.#renderHeader(conversation);
+
+    if (view === "list") this.#renderConversationList();
+    else this.#find("nav").replaceChildren();
+
+    if (conversation) this.#renderMessages(conversation);
+  }
+
+  #chooseView(conversation) {
+    if (this.#isPanelOpen) return "panel";
+    return conversation ? "messages" : "list";
+  }
+
+  #renderHeader(conversation) {
+    const { isOnline } = this.#client;
+    this.#find(".live").dataset.on = isOnline;
+    this.#find(".live").textContent = isOnline ? "connected" : "connecting";
+
+    this.#find(".back").ariaLabel = this.#isPanelOpen ? "Back" : "All conversations";
+    this.#find(".presence").textContent = this.#describePresence(conversation);
+
+    if (conversation) {
+      this.#find(".bar strong").textContent = this.#titleOf(conversation);
+      this.#find(".more").textContent = conversation.title ? "Members" : "Details";
+    } else {
+      this.#find(".bar strong").textContent = this.#isPanelOpen ? "Settings" : "Conversations";
+      this.#find(".more").textContent = "Settings";
+    }
+  }
+
+  #describePresence(conversation) {
+    if (!conversation) return "";
+
+    // The count includes this user, so the peer of a direct conversation is online if it is 2.
+    if (!conversation.title) return this.#onlineCount > 1 ? "online" : "";
+
+    const online = this.#onlineCount ? ` · ${this.#onlineCount} online` : "";
+    return `Group of ${conversation.owner}${online}`;
+  }
+
+  #renderConversationList() {
+    const conversations = [...this.#client.conversations.values()];
+    conversations.sort((a, b) => this.#lastActivityOf(b) - this.#lastActivityOf(a));
+
+    const rows = conversations.map((conversation) => this.#renderConversationRow(conversation));
+    replaceRows(this.#find("nav"), rows);
+  }
+
+  // Returns the time of the last message. If a blocked user sent it, this returns 0 instead, so
+  // that blocked users cannot move a conversation to the top or make it look unread.
+  #lastActivityOf(conversation) {
+    const preview = previewOf(conversation);
+    if (!preview || this.#client.blockedUsers.has(preview.user)) return 0;
+    return preview.at;
+  }
+
+  #countUnread(conversation) {
+    if (!this.#lastActivityOf(conversation)) return 0;
+
+    const { offset = 0, last, read } = conversation;
+    return Math.max(offset, last, read) - read;
+  }
+
+  #renderConversationRow(conversation) {
+    const title = this.#titleOf(conversation);
+
+    // A group could be titled "ada" to pose as that user, so groups get an icon, not an initial.
+    const isGroup = Boolean(conversation.title);
+    const avatar = element(
+      "span",
+      { className: isGroup ? "avatar group" : "avatar", ariaHidden: "true" },
+      isGroup ? cloneTemplate("group-icon") : title[0],
+    );
+
+    const row = element(
+      "button",
+      { onclick: () => this.#open(conversation.id) },
+      avatar,
+      element("strong", {}, element("bdi", {}, title)),
+      element("b", {}, this.#countUnread(conversation) || ""),
+      this.#renderPreview(previewOf(conversation), isGroup),
+    );
+    return withKey(conversation.id, row);
+  }
+
+  #renderPreview(preview, isGroup) {
+    const isBlocked = this.#client.blockedUsers.has(preview?.user);
+    const text = preview?.text ?? "No messages yet";
+
+    return element(
+      "small",
+      {},
+      isGroup ? "Group · " : "",
+      isGroup && preview ? `${preview.user}: ` : "",
+      element("bdi", {}, isBlocked ? "Blocked" : text),
+    );
+  }
+
+  #renderMessages(conversation) {
+    const messages = [...conversation.messages, ...this.#findWaitingMessages(conversation)];
+    const bubbles = messages.map((message) => this.#updateBubble(message, conversation));
+    updateChildren(this.#find("ol"), bubbles);
+
+    const hasEarlierMessages = conversation.firstOffset > 1;
+    this.#find(".earlier").hidden = !hasEarlierMessages;
+
+    const isLive = this.#client.isOnline && this.#client.isSubscribed(conversation);
+    if (isLive && !this.#isCatchingUp) this.#catchUp(conversation);
+  }
+
+  // Returns the conversation's messages in the outbox. A message can arrive through the
+  // subscription before it leaves the outbox, and is skipped here so that it does not show twice.
+  #findWaitingMessages({ id, messages }) {
+    const ownMessages = messages.filter(({ info }) => info.user === this.#name);
+    const storedIds = new Set(ownMessages.map(({ data }) => data.client_id));
+
+    return this.#client.outbox.filter(
+      ({ channel, data }) => channel === `chat:${id}` && !storedIds.has(data.client_id),
+    );
+  }
+
+  // Returns the bubble of a message, after updating the parts of it that can change.
+  #updateBubble(message, { title, receipts }) {
+    const isGroup = Boolean(title);
+    if (!this.#bubbles.has(message)) {
+      this.#bubbles.set(message, this.#createBubble(message, isGroup));
+    }
+
+    const bubble = this.#bubbles.get(message);
+    const isSenderBlocked = this.#client.blockedUsers.has(message.info?.user);
+    bubble.classList.toggle("blocked", isGroup && isSenderBlocked);
+
+    const checkMarks = bubble.querySelector("i");
+    if (checkMarks) {
+      const state = deliveryStateOf(message, receipts);
+      checkMarks.dataset.state = state;
+      checkMarks.title = state;
+    }
+    return bubble;
+  }
+
+  // A message from the outbox has only `data`. The server adds `info` and `tags`.
+  #createBubble({ data, info, tags }, isGroup) {
+    const isOwn = !info || info.user === this.#name;
+    const sentAt = new Date(Number(tags?.at ?? Date.now()));
+    const time = sentAt.toLocaleTimeString([], { timeStyle: "short" });
+
+    return element(
+      "li",
+      { className: isOwn ? "own" : "" },
+      isGroup && !isOwn ? element("b", {}, info.user) : "",
+      data.attachment?.url ? renderAttachment(data.attachment, this.#client.token) : "",
+      element("span", { dir: "auto" }, data.text ?? "Attachment"),
+      element("small", {}, time, isOwn ? element("i") : ""),
+    );
+  }
+}
+
+// Returns the sender, the text, and the time of a conversation's last message. The server's
+// `preview` describes the message at the offset `last`, and is used until a newer one arrives.
+function previewOf({ messages, last, preview }) {
+  const message = messages.at(-1);
+  const isNewer = message?.offset > last;
+  if (!isNewer) return preview;
+
+  return {
+    user: message.info.user,
+    text: message.data.text || "Sent an attachment.",
+    at: Number(message.tags.at),
   };
-  file.onchange = () =>
-    attach(openId, file.files[0])
-      .catch(failed)
-      .finally(() => (file.value = ""));
-  $(".attach").onclick = () => file.click();
-  // Browsers offer the microphone only to HTTPS and localhost.
-  $(".record").hidden = !navigator.mediaDevices;
-  $(".record").onclick = () => record().catch(failed);
-  $(".back").onclick = () => open(hasPanel ? openId : null);
-  $(".more").onclick = () => {
-    if (!current()) openId = null;
-    openPanel().catch(failed);
+}
+
+function deliveryStateOf({ offset }, receipts) {
+  if (!offset) return "waiting";
+  if (offset <= receipts.read) return "read";
+  if (offset <= receipts.delivered) return "delivered";
+  return "sent";
+}
+
+function renderAttachment({ type, url }, token) {
+  const tag = type.split("/")[0].replace("image", "img");
+  const media = element(tag, { controls: true, alt: "A picture" });
+  const showUnavailable = () => {
+    media.replaceWith(element("em", { className: "soft" }, "The attachment is not available."));
   };
-  $(".earlier").onclick = () => client.loadEarlier(current()).catch(failed);
-  $("h2").textContent = phone.ariaLabel = `${name}’s phone`;
-  setInterval(() => document.hidden || showPresence(), 2000);
-  document.querySelector("main").append(phone);
-  open(openId);
+  media.onerror = showUnavailable;
+
+  if (!token) {
+    media.src = url;
+    return media;
+  }
+
+  // A media element can send the session cookie but not a token, so download the file for it.
+  const showDownload = async (response) => {
+    media.src = URL.createObjectURL(await response.blob());
+  };
+  retry(() => request(url, { token })).then(showDownload, showUnavailable);
+  return media;
+}
+
+// Works like `replaceChildren`, but leaves nodes alone that are already in the right place, so that
+// their videos keep playing.
+function updateChildren(parent, nodes) {
+  for (const [index, node] of nodes.entries()) {
+    const currentNode = parent.children[index];
+    if (currentNode !== node) parent.insertBefore(node, currentNode);
+  }
+  while (parent.children.length > nodes.length) parent.lastChild.remove();
 }

@@ -21,14 +21,14 @@ const Client = runInNewContext(`${source}; Client`, {
   fetch: (path, options) => fetch(origin + path, options),
 });
 const client = new Client("ada", token, {
-  changed() {},
-  failed: ({ message }) => assert.fail(message),
+  onChange() {},
+  onError: ({ message }) => assert.fail(message),
 });
 
 const ids = [];
 const body = JSON.stringify({ title: "Group", members: [] });
 while (ids.length < 260) {
-  const { id } = await client.json("/conversations", { method: "POST", body });
+  const { id } = await client.fetchJson("/conversations", { method: "POST", body });
   ids.push(id);
 }
 
