@@ -1,31 +1,45 @@
-const { name } = await signedIn;
+// The OAuth consent page, which asks whether an app may use the user's account. This is the page's
+// only file. It uses `signedIn` from `sign_in.html`, and `$` from `shared.js`.
 
-function say(question, details) {
-  $("question").textContent = question;
+const account = await signedIn;
+
+function showMessage(heading, details) {
+  $("question").textContent = heading;
   $("details").textContent = details;
 }
 
-async function ask(method, path, show) {
+// Sends the app's OAuth parameters, which are in this page's query string, to an endpoint.
+async function sendOAuthRequest(method, path, onSuccess) {
   const response = await fetch(path + location.search, { method });
-  const answer = await response.json();
+  const body = await response.json();
+
   $("allow").hidden = true;
-  if (response.ok) show(answer);
-  else say("This app cannot log in", answer.error_description ?? answer.error ?? answer.detail);
+  if (response.ok) onSuccess(body);
+  else showMessage("This app cannot log in", body.error_description ?? body.error ?? body.detail);
 }
 
-ask("GET", "/oauth/question", ({ app, scopes, rights, target }) => {
+function askForConsent({ app, scopes, rights, target }) {
   const actions = new Intl.ListFormat("en").format(rights) || "act";
-  const next = target ? `The access goes to ${target}. ` : "";
-  say(
-    `Allow “${app}” to use your account?`,
-    `It can ${actions} as ${name}. Its scopes are: ${scopes}. ${next}To refuse, close this page.`,
-  );
-  $("allow").hidden = false;
-});
+  const sentences = [`It can ${actions} as ${account.name}.`, `Its scopes are: ${scopes}.`];
+  if (target) sentences.push(`The access goes to ${target}.`);
+  sentences.push("To refuse, close this page.");
 
-$("allow").onclick = () =>
-  ask("POST", "/oauth/authorize", ({ code, redirect }) => {
-    if (redirect) return location.assign(redirect);
-    say("Paste this code into the app", "It works once, within 10 minutes.");
-    Object.assign($("code"), { textContent: code, hidden: false });
-  });
+  showMessage(`Allow “${app}” to use your account?`, sentences.join(" "));
+  $("allow").hidden = false;
+}
+
+// Passes the authorization code to the app. If the app has no address to redirect to, as with a
+// command-line client, the user has to copy the code.
+function deliverCode({ code, redirect }) {
+  if (redirect) {
+    location.assign(redirect);
+    return;
+  }
+
+  showMessage("Paste this code into the app", "It works once, within 10 minutes.");
+  $("code").textContent = code;
+  $("code").hidden = false;
+}
+
+sendOAuthRequest("GET", "/oauth/question", askForConsent);
+$("allow").onclick = () => sendOAuthRequest("POST", "/oauth/authorize", deliverCode);

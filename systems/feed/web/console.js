@@ -1,87 +1,147 @@
-// The cards for operators: where a post goes, what the threshold between push and pull costs, and the ranking.
-const DOTS = 120;
-const LINES = [0, 10, 15, 20, 30, 50, 100, 200, 500, 1000, 2000, 5000, 10_000, 20_000, 50_000];
+// The cards for operators. They show where a new post goes, what the threshold between push and
+// pull costs, and what happens when the ranking fails.
+//
+// Uses the helpers of `feed.js` and `shared.js`, and `me`, `role`, and `navigate` from `views.js`.
 
-function drawDots(total, classOf) {
-  $("dots").replaceChildren(
-    ...Array.from({ length: total }, (_, dot) => element("i", { className: classOf(dot) })),
-  );
-}
+const MAX_DOTS = 120;
+const REACH_POLL_INTERVAL_MS = 100;
+// The slider's positions. Posts are pulled if their author has at least this many followers.
+const THRESHOLDS = [0, 10, 15, 20, 30, 50, 100, 200, 500, 1000, 2000, 5000, 10_000, 20_000, 50_000];
+const DEMO_CELEBRITY_ID = "3";
 
-let watched;
-async function watch(post) {
+let trackedPost;
+
+// Shows the progress of a post's fan-out, until it is complete or the user publishes another post.
+async function trackDelivery(post) {
   const start = performance.now();
-  for (watched = post; ; await pause(100)) {
-    const { delivery, followers, timelines } = await (
-      await request("GET", `/reach/${post.id}`)
-    ).json();
-    if (watched !== post) return;
-    const dots = Math.min(DOTS, followers);
-    const isPulled = delivery === "pulled";
-    drawDots(dots, (dot) =>
-      isPulled ? "pulled" : dot < (dots * timelines) / followers ? "pushed" : "",
-    );
-    $("reach").textContent = isPulled ? "Into no timeline" : `Into ${count(timelines, "timeline")}`;
-    $("reach-details").textContent = isPulled
-      ? `Stored once. ${count(followers, "follower")} will pull it from ${post.account.acct} when they read.`
-      : `Pushed to the followers of ${post.account.acct} within ${number(Math.round(performance.now() - start))} ms.`;
-    if (delivery !== "pushing") return;
+  trackedPost = post;
+
+  while (true) {
+    const reach = await requestJson("GET", `/reach/${post.id}`);
+    if (trackedPost !== post) return;
+
+    if (reach.delivery === "pulled") showPulledReach(post.account.acct, reach);
+    else showPushedReach(post.account.acct, reach, performance.now() - start);
+
+    if (reach.delivery !== "pushing") return;
+    await pause(REACH_POLL_INTERVAL_MS);
   }
 }
 
-// Each follow costs either a row when the author writes, or a list when the follower reads.
-function drawCosts(audiences, line) {
-  const sum = (term) =>
-    audiences.reduce((total, [followers, users]) => total + users * term(followers), 0);
-  const users = sum(() => 1);
-  const follows = sum((followers) => followers);
-  const pushed = sum((followers) => (followers < line ? followers : 0));
-  const largest = audiences.findLast(([followers]) => followers < line)?.[0] ?? 0;
-  const bar = (id, text, part) => {
-    $(id).textContent = text;
-    $(id).parentNode.style.setProperty("--share", `${(100 * (users + part)) / (users + follows)}%`);
-  };
-  bar(
-    "writing",
-    `${count(1 + pushed / users, "row")} per post, at most ${number(1 + largest)}`,
-    pushed,
+function showPulledReach(author, { followers }) {
+  showDots(Math.min(MAX_DOTS, followers), () => "pulled");
+
+  const readers = formatCount(followers, "follower");
+  $("reach").textContent = "Into no timeline";
+  $("reach-details").textContent =
+    `Stored once. ${readers} will pull it from ${author} when they read.`;
+}
+
+function showPushedReach(author, { followers, timelines }, elapsedMs) {
+  const dots = Math.min(MAX_DOTS, followers);
+  const pushedDots = (dots * timelines) / followers;
+  showDots(dots, (index) => (index < pushedDots ? "pushed" : ""));
+
+  $("reach").textContent = `Into ${formatCount(timelines, "timeline")}`;
+  $("reach-details").textContent =
+    `Pushed to the followers of ${author} within ${formatNumber(Math.round(elapsedMs))} ms.`;
+}
+
+function showDots(length, classNameAt) {
+  const dots = Array.from({ length }, (_, index) =>
+    element("i", { className: classNameAt(index) }),
   );
-  bar("reading", `${count(1 + (follows - pushed) / users, "list")} per feed`, follows - pushed);
-  $("users").textContent = ` · ${count(users, "user")}`;
-  $("line-text").textContent = $("line").ariaValueText = `Pull from ${count(line, "follower")}`;
-  $("pulled").textContent = `On average, if readers pull from ${count(
-    sum((followers) => followers >= line),
-    "author",
-  )}.`;
+  $("dots").replaceChildren(...dots);
+}
+
+// Counts how many follows are served by push and by pull at a threshold. `audiences` is a sorted
+// histogram: each entry is a number of followers, and the number of users who have that many.
+function countFollows(audiences, threshold) {
+  const totals = { users: 0, pushed: 0, pulled: 0, pulledAuthors: 0, largestPush: 0 };
+
+  for (const [followers, users] of audiences) {
+    totals.users += users;
+    if (followers < threshold) {
+      totals.pushed += users * followers;
+      totals.largestPush = followers;
+    } else {
+      totals.pulled += users * followers;
+      totals.pulledAuthors += users;
+    }
+  }
+  return totals;
+}
+
+// Shows the average cost of writing a post and of reading a feed. With push, each follow costs a
+// row whenever the author posts. With pull, it costs a list whenever the follower reads.
+function showCosts(audiences, threshold) {
+  const { users, pushed, pulled, pulledAuthors, largestPush } = countFollows(audiences, threshold);
+  const showBar = (id, follows, text) => {
+    const percent = (100 * (users + follows)) / (users + pushed + pulled);
+    $(id).textContent = text;
+    $(id).parentNode.style.setProperty("--share", `${percent}%`);
+  };
+
+  const rows = formatCount(1 + pushed / users, "row");
+  const lists = formatCount(1 + pulled / users, "list");
+  showBar("writing", pushed, `${rows} per post, at most ${formatNumber(1 + largestPush)}`);
+  showBar("reading", pulled, `${lists} per feed`);
+
+  const label = `Pull from ${formatCount(threshold, "follower")}`;
+  $("line").ariaValueText = label;
+  $("line-text").textContent = label;
+
+  const authors = formatCount(pulledAuthors, "author");
+  $("pulled").textContent = `On average, if readers pull from ${authors}.`;
+  $("users").textContent = ` · ${formatCount(users, "user")}`;
+}
+
+function setUpThresholdSlider(audiences, initialThreshold) {
+  const thresholds = [...new Set([...THRESHOLDS, initialThreshold])].sort((a, b) => a - b);
+
+  const slider = $("line");
+  slider.max = thresholds.length - 1;
+  slider.value = thresholds.indexOf(initialThreshold);
+  slider.oninput = () => showCosts(audiences, thresholds[slider.value]);
+  slider.onchange = () => request("PATCH", "/settings", { pull_from: thresholds[slider.value] });
+
+  showCosts(audiences, initialThreshold);
+}
+
+function setUpRankingButtons(initialRanking) {
+  markPressed($("ranking"), initialRanking);
+  onChoice($("ranking"), async (ranking) => {
+    await request("PATCH", "/settings", { ranking });
+    markPressed($("ranking"), ranking);
+    navigate("top");
+  });
+}
+
+// Lets the operator post as Stella, the demo's celebrity. Outside the demo, a real user could have
+// that name, so this also checks the id.
+async function setUpAuthorButtons() {
+  const [stella] = await callApi("GET", "accounts/search?q=stella");
+  if (stella?.id !== DEMO_CELEBRITY_ID || me.id === DEMO_CELEBRITY_ID) return;
+
+  const describeAuthor = (user) =>
+    `${user.acct} · ${formatCount(user.followers_count, "follower")}`;
+  const [ownButton, stellaButton] = $("authors").children;
+  ownButton.textContent = describeAuthor(me);
+  stellaButton.textContent = describeAuthor(stella);
+
+  onChoice($("authors"), (author) => markPressed($("authors"), author));
+  $("authors").hidden = false;
 }
 
 if (role === "operator") {
-  const { pull_from, ranking, audiences } = await (await request("GET", "/settings")).json();
-  const lines = [...new Set([...LINES, pull_from])].sort((a, b) => a - b);
-  Object.assign($("line"), { max: lines.length - 1, value: lines.indexOf(pull_from) });
-  $("line").oninput = () => drawCosts(audiences, lines[$("line").value]);
-  $("line").onchange = () => request("PATCH", "/settings", { pull_from: lines[$("line").value] });
-  drawCosts(audiences, pull_from);
-  drawDots(DOTS, () => "");
-  addEventListener("posted", (event) => watch(event.detail));
+  const settings = await requestJson("GET", "/settings");
+  setUpThresholdSlider(settings.audiences, settings.pull_from);
 
-  press($("ranking"), ranking);
-  choose($("ranking"), async (ranking) => {
-    await request("PATCH", "/settings", { ranking });
-    press($("ranking"), ranking);
-    go("top");
-  });
+  showDots(MAX_DOTS, () => "");
+  addEventListener("posted", (event) => trackDelivery(event.detail));
+
+  setUpRankingButtons(settings.ranking);
   document.querySelector("aside").hidden = false;
 
-  // Only the celebrity of the demo has this id. A real user may have her name.
-  const [stella] = await api("GET", "accounts/search?q=stella");
-  if (stella?.id === "3" && me.id !== "3") {
-    [me, stella].forEach(
-      ({ acct, followers_count }, index) =>
-        ($("authors").children[index].textContent =
-          `${acct} · ${count(followers_count, "follower")}`),
-    );
-    choose($("authors"), (author) => press($("authors"), author));
-    $("authors").hidden = false;
-  }
+  await setUpAuthorButtons();
 }

@@ -1,17 +1,31 @@
-// A small Mastodon client. This file calls the API and draws its entities.
-const number = (value) => value.toLocaleString("en", { maximumFractionDigits: 1 });
-const count = (value, noun) => `${number(value)} ${noun}${value === 1 ? "" : "s"}`;
-const press = (group, value) =>
-  [...group.children].forEach((button) => (button.ariaPressed = button.value === value));
-const choose = (group, action) =>
-  [...group.children].forEach((button) => (button.onclick = () => action(button.value)));
+// The first part of a small Mastodon client: it calls the API, and renders posts, users, and
+// notifications.
+//
+// Defines `request`, `requestJson`, `callApi`, `formatNumber`, `formatCount`, `markPressed`,
+// `onChoice`, `renderPost`, `renderUser`, `renderNotification`, and `showProfile`. Uses `me`,
+// `navigate`, and `currentView` from `views.js`, and the helpers of `shared.js`.
 
+// The classes that give an avatar one of the theme's colors.
+const AVATAR_COLORS = ["deny", "pass", "slow", "drain"];
+
+const NOTIFICATION_TEXTS = {
+  mention: "mentioned you",
+  favourite: "liked your post",
+  reblog: "boosted your post",
+  follow: "followed you",
+};
+
+// Event handlers leave their errors uncaught. The message is shown here, until the next click.
 addEventListener("unhandledrejection", (event) => {
   event.preventDefault();
-  Object.assign($("error"), { textContent: event.reason.message, hidden: false });
+  $("error").textContent = event.reason.message;
+  $("error").hidden = false;
 });
-addEventListener("click", () => ($("error").hidden = true));
+addEventListener("click", () => {
+  $("error").hidden = true;
+});
 
+// Sends a request, and returns the response if it is successful.
 async function request(method, path, body, headers) {
   const response = await fetch(path, {
     method,
@@ -20,145 +34,196 @@ async function request(method, path, body, headers) {
   });
   if (response.ok) return response;
 
-  const { error, detail } = await response
-    .json()
-    .catch(() => ({ error: "The service does not answer. Try again." }));
+  // Mastodon's errors have their message in `error`, and problem details have it in `detail`.
+  const fallback = { error: "The service does not answer. Try again." };
+  const { error, detail } = await response.json().catch(() => fallback);
   throw new Error(error ?? detail);
 }
-const api = async (method, path, ...rest) =>
-  (await request(method, `/api/v1/${path}`, ...rest)).json();
 
-function age(time) {
+async function requestJson(method, path, body, headers) {
+  const response = await request(method, path, body, headers);
+  return response.json();
+}
+
+function callApi(method, path, body, headers) {
+  return requestJson(method, `/api/v1/${path}`, body, headers);
+}
+
+const formatNumber = (value) => value.toLocaleString("en", { maximumFractionDigits: 1 });
+const formatCount = (count, noun) => `${formatNumber(count)} ${noun}${count === 1 ? "" : "s"}`;
+
+function formatAge(time) {
   const minutes = Math.floor((Date.now() - new Date(time)) / 60_000);
-  if (minutes < 60) return minutes < 1 ? "now" : `${minutes} min`;
-  return minutes < 2880 ? `${Math.floor(minutes / 60)} h` : `${Math.floor(minutes / 1440)} days`;
+  if (minutes < 1) return "now";
+  if (minutes < 60) return `${minutes} min`;
+
+  const hours = Math.floor(minutes / 60);
+  if (hours < 48) return `${hours} h`;
+  return `${Math.floor(hours / 24)} days`;
 }
 
-// Returns a function that sets the properties of a part of `root`.
-const setter = (root) => (selector, properties) =>
+// Marks the button with this value as the only pressed one in its group.
+function markPressed(group, value) {
+  for (const button of group.children) button.ariaPressed = button.value === value;
+}
+
+// Calls `handler` with a button's value whenever the user clicks a button of the group.
+function onChoice(group, handler) {
+  for (const button of group.children) button.onclick = () => handler(button.value);
+}
+
+// Sets properties of the first element in `root` that matches the selector.
+function fill(root, selector, properties) {
   Object.assign(root.querySelector(selector), properties);
-
-function drawName(set, { acct, id }) {
-  const hue = ["deny", "pass", "slow", "drain"][
-    [...acct].reduce((sum, letter) => sum + letter.charCodeAt(0), 0) % 4
-  ];
-  set(".avatar", { textContent: acct[0].toUpperCase(), className: `avatar ${hue}` });
-  set(".name", { textContent: acct, href: `#user=${id}` });
 }
 
-function drawUser(user) {
+// Fills in a user's name and avatar. The avatar's color is derived from the name.
+function fillUserName(root, { acct, id }) {
+  const hash = [...acct].reduce((sum, letter) => sum + letter.charCodeAt(0), 0);
+  const color = AVATAR_COLORS[hash % AVATAR_COLORS.length];
+
+  fill(root, ".avatar", { textContent: acct[0].toUpperCase(), className: `avatar ${color}` });
+  fill(root, ".name", { textContent: acct, href: `#user=${id}` });
+}
+
+function renderUser(user) {
   const article = cloneTemplate("user");
-  const set = setter(article);
-  drawName(set, user);
-  set(".when", {
-    textContent: `${count(user.statuses_count, "post")} · ${count(user.followers_count, "follower")}`,
-  });
+  const posts = formatCount(user.statuses_count, "post");
+  const followers = formatCount(user.followers_count, "follower");
+
+  fillUserName(article, user);
+  fill(article, ".when", { textContent: `${posts} · ${followers}` });
   return article;
 }
 
-function drawPost(entry) {
+// Renders an entry of a timeline, which is either a post, or a boost that has the post in `reblog`.
+function renderPost(entry) {
   const post = entry.reblog ?? entry;
   const article = cloneTemplate("post");
-  const set = setter(article);
 
-  const note = entry.reblog
-    ? ` · boosted by ${entry.account.acct}`
-    : post.in_reply_to_id
-      ? " · reply"
-      : "";
-  drawName(set, post.account);
-  set(".when", { textContent: age(post.created_at) + note });
-  set(".tag", { textContent: entry.pulled ? "pulled" : "pushed" }).classList.add(
-    entry.pulled ? "drain" : "pass",
-  );
+  fillUserName(article, post.account);
+  fill(article, ".when", { textContent: describeEntry(entry) });
 
-  set("details", { open: !post.sensitive });
-  set("summary", {
+  const tag = article.querySelector(".tag");
+  tag.textContent = entry.pulled ? "pulled" : "pushed";
+  tag.classList.add(entry.pulled ? "drain" : "pass");
+
+  fillPostContent(article, post);
+  fillPostButtons(article, entry);
+  return article;
+}
+
+function describeEntry(entry) {
+  const post = entry.reblog ?? entry;
+  const age = formatAge(post.created_at);
+
+  if (entry.reblog) return `${age} · boosted by ${entry.account.acct}`;
+  if (post.in_reply_to_id) return `${age} · reply`;
+  return age;
+}
+
+function fillPostContent(article, post) {
+  fill(article, "details", { open: !post.sensitive });
+  fill(article, "summary", {
     textContent: post.spoiler_text || "Sensitive content",
     hidden: !post.sensitive,
   });
-  // The server has escaped the text, as it must for all clients.
-  set(".text", { innerHTML: post.content });
-  set(".media").append(
-    ...post.media_attachments.map(({ type, url, description }) =>
-      element(type === "video" ? "video" : "img", {
-        src: new URL(url).pathname,
-        alt: description,
-        controls: true,
-      }),
-    ),
-  );
 
-  const toggle = (label, total, isOn, action) => ({
-    textContent: `${label} ${total || ""}`,
-    ariaPressed: isOn,
-    async onclick() {
-      const answer = await api("POST", `statuses/${post.id}/${isOn ? "un" : ""}${action}`);
-      const changed = answer.reblog ?? answer;
-      const next = drawPost(entry.reblog ? { ...entry, reblog: changed } : changed);
-      next.prepend(...article.querySelectorAll(".cause"));
-      article.replaceWith(next);
-      next.querySelector(`.${this.className}`).focus();
-    },
-  });
-  set(".like", toggle("Like", post.favourites_count, post.favourited, "favourite"));
-  set(".boost", toggle("Boost", post.reblogs_count, post.reblogged, "reblog"));
-
-  set(".reply", { textContent: `Reply ${post.replies_count || ""}` }).onclick = async () => {
-    await go(`post=${post.id}`);
-    $("text").focus();
-  };
-  set(".delete", { hidden: post.account.id !== me.id }).onclick = async () => {
-    if (!confirm("Delete this post?")) return;
-    await api("DELETE", `statuses/${post.id}`);
-    article.remove();
-  };
-  return article;
+  // In Mastodon's API, `content` is HTML. It is safe to insert, because the server has escaped the
+  // author's text.
+  fill(article, ".text", { innerHTML: post.content });
+  article.querySelector(".media").append(...post.media_attachments.map(renderAttachment));
 }
 
-function drawNotification({ type, account, status, created_at }) {
-  const verb = {
-    mention: "mentioned you",
-    favourite: "liked your post",
-    reblog: "boosted your post",
-    follow: "followed you",
-  }[type];
+function renderAttachment({ type, url, description }) {
+  const tag = type === "video" ? "video" : "img";
+  return element(tag, { src: new URL(url).pathname, alt: description, controls: true });
+}
+
+function fillPostButtons(article, entry) {
+  const post = entry.reblog ?? entry;
+
+  fill(article, ".like", {
+    textContent: `Like ${post.favourites_count || ""}`,
+    ariaPressed: post.favourited,
+    onclick: () => react(article, entry, ".like", post.favourited ? "unfavourite" : "favourite"),
+  });
+  fill(article, ".boost", {
+    textContent: `Boost ${post.reblogs_count || ""}`,
+    ariaPressed: post.reblogged,
+    onclick: () => react(article, entry, ".boost", post.reblogged ? "unreblog" : "reblog"),
+  });
+  fill(article, ".reply", {
+    textContent: `Reply ${post.replies_count || ""}`,
+    onclick: () => startReply(post),
+  });
+  fill(article, ".delete", {
+    hidden: post.account.id !== me.id,
+    onclick: () => deletePost(article, post),
+  });
+}
+
+// Likes or boosts a post, or undoes that, and then replaces its article with an updated one.
+async function react(article, entry, buttonSelector, action) {
+  const post = entry.reblog ?? entry;
+  const result = await callApi("POST", `statuses/${post.id}/${action}`);
+  const updatedPost = result.reblog ?? result;
+  const updatedArticle = renderPost(entry.reblog ? { ...entry, reblog: updatedPost } : updatedPost);
+
+  // If the article is a notification, keep its first line, such as "bob mentioned you".
+  updatedArticle.prepend(...article.querySelectorAll(".cause"));
+  article.replaceWith(updatedArticle);
+  updatedArticle.querySelector(buttonSelector).focus();
+}
+
+async function startReply(post) {
+  await navigate(`post=${post.id}`);
+  $("text").focus();
+}
+
+async function deletePost(article, post) {
+  if (!confirm("Delete this post?")) return;
+
+  await callApi("DELETE", `statuses/${post.id}`);
+  article.remove();
+}
+
+function renderNotification({ type, account, status, created_at }) {
   const sender = element("a", { textContent: account.acct, href: `#user=${account.id}` });
-  const article = status ? drawPost(status) : drawUser(account);
-  article.prepend(element("p", { className: "cause" }, sender, ` ${verb} · ${age(created_at)}`));
+  const text = ` ${NOTIFICATION_TEXTS[type]} · ${formatAge(created_at)}`;
+
+  const article = status ? renderPost(status) : renderUser(account);
+  article.prepend(element("p", { className: "cause" }, sender, text));
   return article;
 }
 
-function drawProfile(user, relationship) {
-  const set = setter($("profile"));
-  const joined = new Date(user.created_at).toLocaleDateString("en", {
-    month: "long",
-    year: "numeric",
-  });
-  drawName(set, user);
-  set(".when", {
-    textContent: `Joined in ${joined}${relationship.followed_by ? " · follows you" : ""}`,
-  });
+function showProfile(user, relationship) {
+  const profile = $("profile");
+  const createdAt = new Date(user.created_at);
+  const month = createdAt.toLocaleDateString("en", { month: "long", year: "numeric" });
+  const followsYou = relationship.followed_by ? " · follows you" : "";
 
-  const link = (selector, textContent, view) =>
-    set(selector, {
-      textContent,
-      href: `#${view}=${user.id}`,
-      ariaCurrent: view === currentView().name,
-    });
-  link(".posts", count(user.statuses_count, "post"), "user");
-  link(".followers", count(user.followers_count, "follower"), "followers");
-  link(".following", `${number(user.following_count)} following`, "following");
+  fillUserName(profile, user);
+  fill(profile, ".when", { textContent: `Joined in ${month}${followsYou}` });
 
-  set("#follow", {
+  const fillLink = (selector, view, textContent) => {
+    const isCurrent = view === currentView().name;
+    fill(profile, selector, { textContent, href: `#${view}=${user.id}`, ariaCurrent: isCurrent });
+  };
+  fillLink(".posts", "user", formatCount(user.statuses_count, "post"));
+  fillLink(".followers", "followers", formatCount(user.followers_count, "follower"));
+  fillLink(".following", "following", `${formatNumber(user.following_count)} following`);
+
+  fill(profile, "#follow", {
     hidden: user.id === me.id,
     textContent: relationship.following ? "Unfollow" : "Follow",
-    async onclick() {
-      const changed = await api(
-        "POST",
-        `accounts/${user.id}/${relationship.following ? "un" : ""}follow`,
-      );
-      drawProfile(await api("GET", `accounts/${user.id}`), changed);
-    },
+    onclick: () => toggleFollow(user, relationship),
   });
+}
+
+async function toggleFollow(user, relationship) {
+  const action = relationship.following ? "unfollow" : "follow";
+  const updatedRelationship = await callApi("POST", `accounts/${user.id}/${action}`);
+  const updatedUser = await callApi("GET", `accounts/${user.id}`);
+  showProfile(updatedUser, updatedRelationship);
 }

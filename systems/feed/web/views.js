@@ -1,217 +1,315 @@
-// The views of the page. The fragment of the URL names one, such as `#top` or `#post=7`.
-const PAGE_SIZE = 20;
+// The page's views, the form for new posts, and the code that starts the page. The URL's fragment
+// selects the view, as in `#top` or `#post=7`.
+//
+// Defines `me`, `role`, `navigate`, and `currentView`, and dispatches a `posted` event for each new
+// post. Uses the functions of `feed.js` and `shared.js`, and `signedIn` from `sign_in.html`.
 
-const posts = { draw: drawPost, empty: "No posts yet." };
-const users = { draw: drawUser, empty: "Nobody yet." };
+const PAGE_SIZE = 20;
+// The server ends a page early once it has reached this size.
+const MAX_PAGE_BYTES = 2 ** 20;
+const MAX_FILES_PER_POST = 4;
+const UNREAD_POLL_INTERVAL_MS = 15_000;
+
+const POST_LIST = { render: renderPost, emptyText: "No posts yet." };
+const USER_LIST = { render: renderUser, emptyText: "Nobody yet." };
+
+// A view gets its items from an API `path`, or from its own `load` function. Both receive the
+// fragment's value, such as the 7 of `#post=7`.
 const VIEWS = {
-  "": { ...posts, path: () => "timelines/home", canPost: true },
-  top: { ...posts, path: () => "timelines/list/1", canPost: true },
-  all: { ...posts, path: () => "timelines/public", canPost: true },
-  tag: { ...posts, path: (tag) => `timelines/tag/${tag}`, title: (tag) => `#${tag}` },
-  post: { ...posts, load: loadThread, title: () => "Thread", canPost: true },
-  user: { ...posts, path: (id) => `accounts/${id}/statuses`, hasProfile: true },
-  followers: { ...users, path: (id) => `accounts/${id}/followers`, hasProfile: true },
-  following: { ...users, path: (id) => `accounts/${id}/following`, hasProfile: true },
+  "": { ...POST_LIST, path: () => "timelines/home", canPost: true },
+  top: { ...POST_LIST, path: () => "timelines/list/1", canPost: true },
+  all: { ...POST_LIST, path: () => "timelines/public", canPost: true },
+  tag: { ...POST_LIST, path: (tag) => `timelines/tag/${tag}`, title: (tag) => `#${tag}` },
+  post: { ...POST_LIST, load: loadThread, title: () => "Thread", canPost: true },
+  user: { ...POST_LIST, path: (id) => `accounts/${id}/statuses`, hasProfile: true },
+  followers: { ...USER_LIST, path: (id) => `accounts/${id}/followers`, hasProfile: true },
+  following: { ...USER_LIST, path: (id) => `accounts/${id}/following`, hasProfile: true },
   search: {
-    ...users,
+    ...USER_LIST,
     path: (query) => `accounts/search?q=${query}`,
-    empty: "No name begins like this.",
+    emptyText: "No name begins like this.",
   },
   notifications: {
-    draw: drawNotification,
+    render: renderNotification,
     path: () => "notifications",
-    empty: "No notifications yet.",
+    emptyText: "No notifications yet.",
   },
 };
 
+// Returns the name and the value in the URL's fragment. An unknown name selects the home timeline.
 function currentView() {
-  const [[name, value] = []] = new URLSearchParams(location.hash.slice(1));
+  const [firstParameter] = new URLSearchParams(location.hash.slice(1));
+  const [name, value] = firstParameter ?? [];
   return Object.hasOwn(VIEWS, name) ? { name, value } : { name: "", value: "" };
 }
 
-async function loadThread(id) {
-  const [post, around] = await Promise.all([
-    api("GET", `statuses/${id}`),
-    api("GET", `statuses/${id}/context`),
+function navigate(fragment, { replace } = {}) {
+  if (location.hash.slice(1) !== fragment) {
+    if (replace) history.replaceState(null, "", `#${fragment}`);
+    else history.pushState(null, "", `#${fragment}`);
+  }
+  return showView();
+}
+
+// Loading
+
+// Returns a page of a view's items, and the profile above them if the view has one.
+async function loadView(view, value, nextPageUrl) {
+  const argument = encodeURIComponent(value);
+  const [page, profile] = await Promise.all([
+    view.load ? view.load(argument) : loadPage(nextPageUrl ?? view.path(argument)),
+    view.hasProfile ? loadProfile(argument) : null,
   ]);
-  return { items: [...around.ancestors, post, ...around.descendants] };
+  return { ...page, profile };
 }
 
 async function loadPage(path) {
   const url = new URL(path, `${location.origin}/api/v1/`);
   url.searchParams.set("limit", PAGE_SIZE);
+
   const response = await request("GET", url.pathname + url.search);
   const body = await response.blob();
   const items = JSON.parse(await body.text());
 
-  // The server ends a page early after 1 MiB.
-  const isFull = items.length === PAGE_SIZE || body.size >= 2 ** 20;
-  const next = isFull && response.headers.get("link")?.match(/<([^>]+)>; rel="next"/)?.[1];
-  return { items, next, isPlain: response.headers.get("feed-order") === "plain" };
+  const isFull = items.length === PAGE_SIZE || body.size >= MAX_PAGE_BYTES;
+  const nextLink = response.headers.get("link")?.match(/<([^>]+)>; rel="next"/)?.[1];
+  return {
+    items,
+    nextUrl: isFull ? nextLink : null,
+    isUnranked: response.headers.get("feed-order") === "plain",
+  };
 }
 
-const loadProfile = (id) =>
-  Promise.all([
-    api("GET", `accounts/${id}`),
-    api("GET", `accounts/relationships?id=${id}`).then(([first]) => first),
+async function loadThread(id) {
+  const [post, { ancestors, descendants }] = await Promise.all([
+    callApi("GET", `statuses/${id}`),
+    callApi("GET", `statuses/${id}/context`),
   ]);
+  return { items: [...ancestors, post, ...descendants] };
+}
 
-let newestRequest = 0;
-async function show(nextPage) {
+async function loadProfile(id) {
+  const [user, [relationship]] = await Promise.all([
+    callApi("GET", `accounts/${id}`),
+    callApi("GET", `accounts/relationships?id=${id}`),
+  ]);
+  return { user, relationship };
+}
+
+// Showing
+
+let latestLoadId = 0;
+
+// Loads and shows the current view. With `nextPageUrl`, this appends that page to the list instead.
+async function showView(nextPageUrl) {
   const { name, value } = currentView();
   const view = VIEWS[name];
-  const argument = encodeURIComponent(value);
-  const own = ++newestRequest;
   const start = performance.now();
+  latestLoadId++;
+  const loadId = latestLoadId;
   openDraft();
 
-  const loading = Promise.all([
-    view.load?.(argument) ?? loadPage(nextPage ?? view.path(argument)),
-    view.hasProfile && loadProfile(argument),
-  ]);
-  // The error of a new view replaces the old view, so that nobody mistakes one for the other.
-  const [{ items, next, isPlain, error }, profile] = await (nextPage
-    ? loading
-    : loading.catch((error) => [{ items: [], error }]));
-  if (own !== newestRequest) return;
+  const page = await loadView(view, value, nextPageUrl).catch((error) => {
+    if (nextPageUrl) throw error;
+    // Show the error in place of the list. If the old list stayed, it would pass for the new view.
+    return { items: [], error };
+  });
+  if (loadId !== latestLoadId) return;
 
-  press($("tabs"), name);
-  if (document.activeElement !== $("query")) $("query").value = name === "search" ? value : "";
-  $("compose").hidden = !view.canPost || Boolean(error);
-  $("text").placeholder = name === "post" ? "Write a reply" : "What is new?";
+  showControls(name, value, page);
+  showCaption(view, value, page, performance.now() - start);
+  showItems(view, page, { append: Boolean(nextPageUrl) });
+
+  const [newestItem] = page.items;
+  if (name === "notifications" && !nextPageUrl && newestItem) markAsRead(newestItem.id);
+}
+
+// Updates the tabs, the search box, the form for new posts, and the profile.
+function showControls(viewName, value, { error, profile }) {
+  markPressed($("tabs"), viewName);
+
+  const isTypingQuery = document.activeElement === $("query");
+  if (!isTypingQuery) $("query").value = viewName === "search" ? value : "";
+
+  $("compose").hidden = !VIEWS[viewName].canPost || Boolean(error);
+  $("text").placeholder = viewName === "post" ? "Write a reply" : "What is new?";
+
   $("profile").hidden = !profile;
-  if (profile) drawProfile(...profile);
+  if (profile) showProfile(profile.user, profile.relationship);
+}
 
-  const time = Math.round(performance.now() - start);
-  $("caption").hidden = Boolean(error) || !(view.canPost || view.title);
+function showCaption(view, value, { items, isUnranked, error }, elapsedMs) {
+  const hasCaption = view.canPost || view.title;
+  $("caption").hidden = Boolean(error) || !hasCaption;
   $("title").textContent = view.title?.(value) ?? "";
-  $("timing").textContent =
-    `${isPlain ? "No ranking, so newest first · " : ""}${count(items.length, "post")} in ${time} ms`;
 
-  $("posts").dataset.empty = error?.message ?? view.empty;
-  $("posts")[nextPage ? "append" : "replaceChildren"](...items.map(view.draw));
-  Object.assign($("more"), { hidden: !next, onclick: () => show(next) });
-  if (name === "notifications" && !nextPage && items.length) markAsRead(items[0].id);
+  const timing = `${formatCount(items.length, "post")} in ${Math.round(elapsedMs)} ms`;
+  $("timing").textContent = isUnranked ? `No ranking, so newest first · ${timing}` : timing;
 }
 
-function go(fragment, { replace } = {}) {
-  if (location.hash.slice(1) !== fragment)
-    history[replace ? "replaceState" : "pushState"](null, "", `#${fragment}`);
-  return show();
+function showItems(view, { items, nextUrl, error }, { append }) {
+  $("posts").dataset.empty = error?.message ?? view.emptyText;
+
+  const articles = items.map(view.render);
+  if (append) $("posts").append(...articles);
+  else $("posts").replaceChildren(...articles);
+
+  $("more").hidden = !nextUrl;
+  $("more").onclick = () => showView(nextUrl);
 }
 
-// Only this browser knows which notifications it has shown.
-const lastRead = () => `last-notification-${me.id}`;
+// Notifications
 
-function markAsRead(id) {
-  localStorage.setItem(lastRead(), id);
+// The id of the newest notification that the user has seen is stored only in this browser.
+const lastReadKey = () => `last-notification-${me.id}`;
+
+function markAsRead(notificationId) {
+  localStorage.setItem(lastReadKey(), notificationId);
   $("unread").hidden = true;
 }
 
-async function countUnread() {
-  const since = localStorage.getItem(lastRead());
-  const { length } = await api("GET", `notifications?limit=10&since_id=${since ?? 0}`).catch(
-    () => [],
-  );
-  if (since !== localStorage.getItem(lastRead())) return;
-  Object.assign($("unread"), { textContent: length > 9 ? "9+" : length, hidden: !length });
+async function refreshUnreadCount() {
+  const lastReadId = localStorage.getItem(lastReadKey());
+  const path = `notifications?limit=10&since_id=${lastReadId ?? 0}`;
+  const unread = await callApi("GET", path).catch(() => []);
+
+  // Drop the result if the user has read the notifications in the meantime.
+  if (lastReadId !== localStorage.getItem(lastReadKey())) return;
+
+  $("unread").textContent = unread.length > 9 ? "9+" : unread.length;
+  $("unread").hidden = unread.length === 0;
 }
+
+// Searching
 
 function search() {
-  const query = $("query").value.trim();
-  const fragment =
-    query.startsWith("#") && query.length > 1
-      ? `tag=${encodeURIComponent(query.slice(1))}`
-      : query && `search=${encodeURIComponent(query)}`;
-  // One entry in the history for the whole search, and not one for each letter.
-  return go(fragment, { replace: ["search", "tag"].includes(currentView().name) });
+  // Keep one history entry for the whole search, instead of adding one for each letter.
+  const isSearching = ["search", "tag"].includes(currentView().name);
+  return navigate(fragmentForQuery($("query").value.trim()), { replace: isSearching });
 }
 
-// Each thread has a draft for a reply, and all other views share the draft of a new post.
-const draftContext = () => (currentView().name === "post" ? `reply ${currentView().value}` : "new");
-const draftFiles = new Map();
-// A draft keeps its key until it changes, so a second click after a lost answer does not post it twice.
-const draftKeys = new Map();
+function fragmentForQuery(query) {
+  if (!query) return "";
+  if (query.startsWith("#") && query.length > 1) return `tag=${encodeURIComponent(query.slice(1))}`;
+  return `search=${encodeURIComponent(query)}`;
+}
 
+// Posting
+
+// The files that are attached to each draft, by the draft's context.
+const draftFiles = new Map();
+// A draft keeps its idempotency key until it is edited. If a response gets lost and the user clicks
+// "Post" again, the server recognizes the key and does not create a second post.
+const idempotencyKeys = new Map();
+// The author and the media id of each uploaded file. A second attempt to post reuses the id,
+// because uploading the file again would count against the quota.
+const uploads = new WeakMap();
+
+// Each thread has its own draft for a reply. All other views share the draft of a new post.
+function draftContext() {
+  const { name, value } = currentView();
+  return name === "post" ? `reply ${value}` : "new";
+}
+
+// Puts the text and the files of the current view's draft into the form.
 function openDraft() {
   const files = draftFiles.get(draftContext()) ?? [];
   drafts.open(draftContext());
 
+  // A `FileList` has no constructor, but a `DataTransfer` can build one.
   const selection = new DataTransfer();
   for (const file of files) selection.items.add(file);
   $("files").files = selection.files;
-  $("attach").textContent = files.length ? count(files.length, "file") : "Attach";
+  $("attach").textContent = files.length ? formatCount(files.length, "file") : "Attach";
 }
 
-$("compose").oninput = () => draftKeys.delete(draftContext());
+function idempotencyKeyFor(context) {
+  if (!idempotencyKeys.has(context)) {
+    idempotencyKeys.set(context, crypto.getRandomValues(new Uint32Array(4)).join("-"));
+  }
+  return idempotencyKeys.get(context);
+}
+
+// Uploads a file unless this author has already done so, and returns its media id.
+async function uploadOnce(file, author, headers) {
+  if (uploads.get(file)?.author !== author) {
+    const form = new FormData();
+    form.append("file", file);
+    const { id } = await callApi("POST", "media", form, headers);
+    uploads.set(file, { author, id });
+  }
+  return uploads.get(file).id;
+}
+
+async function publishDraft() {
+  const context = draftContext();
+  const files = draftFiles.get(context) ?? [];
+  if (files.length > MAX_FILES_PER_POST) {
+    throw new Error(`A post can have at most ${MAX_FILES_PER_POST} files.`);
+  }
+
+  // The author is empty unless an operator has chosen to post as the demo's celebrity.
+  const author = $("authors").querySelector("[aria-pressed=true]").value;
+  const headers = { "idempotency-key": idempotencyKeyFor(context) };
+  if (author) headers["act-for"] = author;
+
+  const { name, value } = currentView();
+  const isReply = name === "post";
+  const body = { status: $("text").value, media_ids: [], in_reply_to_id: isReply ? value : null };
+  for (const file of files) body.media_ids.push(await uploadOnce(file, author, headers));
+  const post = await callApi("POST", "statuses", body, headers);
+
+  drafts.set(context, "");
+  draftFiles.delete(context);
+  idempotencyKeys.delete(context);
+  dispatchEvent(new CustomEvent("posted", { detail: post }));
+  await navigate(isReply ? `post=${value}` : "");
+}
+
+$("compose").oninput = () => {
+  idempotencyKeys.delete(draftContext());
+};
 $("files").onchange = () => {
   draftFiles.set(draftContext(), [...$("files").files]);
   openDraft();
 };
-
-// A second attempt does not upload a file again, which would count against the quota.
-const uploads = new WeakMap();
-
-async function publish() {
-  const context = draftContext();
-  const files = draftFiles.get(context) ?? [];
-  if (files.length > 4) throw new Error("A post can have at most 4 files.");
-  if (!draftKeys.has(context))
-    draftKeys.set(context, crypto.getRandomValues(new Uint32Array(4)).join("-"));
-
-  const author = $("authors").querySelector("[aria-pressed=true]").value;
-  const { name, value: id } = currentView();
-  const headers = {
-    "idempotency-key": draftKeys.get(context),
-    ...(author && { "act-for": author }),
-  };
-  const draft = {
-    status: $("text").value,
-    media_ids: [],
-    in_reply_to_id: name === "post" ? id : null,
-  };
-  for (const file of files) {
-    const form = new FormData();
-    form.append("file", file);
-    if (uploads.get(file)?.author !== author)
-      uploads.set(file, { author, id: (await api("POST", "media", form, headers)).id });
-    draft.media_ids.push(uploads.get(file).id);
-  }
-  const post = await api("POST", "statuses", draft, headers);
-
-  drafts.set(context, "");
-  draftFiles.delete(context);
-  draftKeys.delete(context);
-  dispatchEvent(new CustomEvent("posted", { detail: post }));
-  await go(name === "post" ? `post=${id}` : "");
-}
-
 $("attach").onclick = () => $("files").click();
-$("compose").onsubmit = (event) => {
+$("compose").onsubmit = async (event) => {
   event.preventDefault();
   $("send").disabled = true;
-  publish().finally(() => ($("send").disabled = false));
+  try {
+    await publishDraft();
+  } finally {
+    $("send").disabled = false;
+  }
 };
 
-const { role } = await signedIn;
-const me = await api("GET", "accounts/verify_credentials");
-const drafts = new Drafts($("text"), me.id);
-$("sign-out").before(
-  element("button", {
-    id: "own-profile",
-    textContent: "Profile",
-    onclick: () => go(`user=${me.id}`),
-  }),
-);
+// Starting the page
 
-choose($("tabs"), go);
+const { role } = await signedIn;
+const me = await callApi("GET", "accounts/verify_credentials");
+const drafts = new Drafts($("text"), me.id);
+
+const profileButton = element("button", {
+  id: "own-profile",
+  textContent: "Profile",
+  onclick: () => navigate(`user=${me.id}`),
+});
+$("sign-out").before(profileButton);
+
+onChoice($("tabs"), navigate);
 $("query").oninput = search;
 $("search").onsubmit = (event) => {
   event.preventDefault();
   search();
 };
-addEventListener("hashchange", () => show().then(() => scrollTo(0, 0)));
-show();
+addEventListener("hashchange", async () => {
+  await showView();
+  scrollTo(0, 0);
+});
+showView();
 
-countUnread();
-setInterval(() => document.hidden || countUnread(), 15_000);
+refreshUnreadCount();
+setInterval(() => {
+  if (!document.hidden) refreshUnreadCount();
+}, UNREAD_POLL_INTERVAL_MS);
