@@ -1,86 +1,126 @@
-// Requests to the server.
+// Sends requests to the server, retries them, and limits how many run at once.
+//
+// Defines `encodePath`, `request`, `requestJson`, `putWithProgress`, `isNetworkError`, `retry`,
+// `withUploadSlot`, and `forEachInParallel`. Uses `pause` from `shared.js`.
 
-const encode = (path) => path.split("/").map(encodeURIComponent).join("/");
+const FIRST_RETRY_DELAY_MS = 500;
+const MAX_RETRY_DELAY_MS = 8000;
+const TRANSIENT_STATUSES = [408, 429, 502, 503, 504];
+const PARALLEL_WORKERS = 4;
+// This limit is shared by all files. A browser opens only six connections to a server, and on a
+// slow network, more uploads at once would only make each of them finish later.
+const MAX_CONCURRENT_UPLOADS = 3;
 
-// Returns an error with the `status` and the `type` of a problem. A failure of the network is a `TypeError` instead.
-function failure(status, body) {
+const encodePath = (path) => path.split("/").map(encodeURIComponent).join("/");
+
+// Sends a request with an optional JSON body, and returns the response if it is successful.
+async function request(method, url, body, headers) {
+  const response = await fetch(url, { method, headers, body: JSON.stringify(body) });
+  if (response.ok) return response;
+
+  throw createResponseError(response.status, await response.text());
+}
+
+async function requestJson(method, url, body) {
+  const response = await request(method, url, body);
+  return response.json();
+}
+
+// Uploads a body, and calls `onProgress` with the number of bytes sent so far. This uses
+// `XMLHttpRequest`, because `fetch` does not report the progress of an upload.
+function putWithProgress(url, body, onProgress, headers = {}) {
+  return new Promise((resolve, reject) => {
+    const xhr = new XMLHttpRequest();
+    xhr.open("PUT", url);
+    for (const [name, value] of Object.entries(headers)) xhr.setRequestHeader(name, value);
+
+    xhr.upload.onprogress = ({ loaded }) => onProgress(loaded);
+    xhr.onerror = () => reject(new TypeError("The connection has failed."));
+    xhr.onload = () => {
+      if (xhr.status < 300) resolve();
+      else reject(createResponseError(xhr.status, xhr.responseText));
+    };
+    xhr.send(body);
+  });
+}
+
+// Returns an error with a response's `status`, and the `type` from its problem details (RFC 9457).
+function createResponseError(status, body) {
   let problem = {};
   try {
     problem = JSON.parse(body);
   } catch {
-    // WebDAV describes a lock in XML, and a proxy may send anything.
+    // Not every error is JSON: WebDAV reports a lock in XML, and a proxy can send anything.
   }
-  const fallback =
+
+  const fallbackMessage =
     status === 423 ? "A WebDAV client has locked this." : `The server has answered with ${status}.`;
-  return Object.assign(new Error(problem.detail ?? fallback), { status, type: problem.type });
+  const error = new Error(problem.detail ?? fallbackMessage);
+  return Object.assign(error, { status, type: problem.type });
 }
 
-async function request(method, url, body, headers) {
-  const response = await fetch(url, { method, headers, body: JSON.stringify(body) });
-  if (response.ok) return response;
-  throw failure(response.status, await response.text());
+// If there is no response, both `fetch` and `putWithProgress` fail with a `TypeError`.
+const isNetworkError = (error) => error instanceof TypeError;
+
+function isRetryable(error) {
+  if (isNetworkError(error) || TRANSIENT_STATUSES.includes(error.status)) return true;
+
+  // The server lacks some chunks of a file, which the next attempt will upload.
+  return Boolean(error.type?.endsWith("missing-chunks"));
 }
 
-const json = async (...parts) => (await request(...parts)).json();
-
-// Lets at most `count` calls run, and the others wait in their order.
-function concurrencyLimit(count) {
-  const waiting = [];
-  return async (work) => {
-    if (count > 0) count--;
-    else await new Promise((resolve) => waiting.push(resolve));
-    try {
-      return await work();
-    } finally {
-      if (waiting.length) waiting.shift()();
-      else count++;
-    }
-  };
-}
-
-// For all files together. A browser has six connections, and on a slow line, more uploads would only finish later.
-const withConnection = concurrencyLimit(3);
-
-// Uploads a body, and reports the bytes that have left. `fetch` cannot do that.
-const send = (url, body, onProgress, headers = {}) =>
-  new Promise((resolve, reject) => {
-    const upload = new XMLHttpRequest();
-    upload.open("PUT", url);
-    for (const header of Object.entries(headers)) upload.setRequestHeader(...header);
-    upload.upload.onprogress = ({ loaded }) => onProgress(loaded);
-    upload.onload = () =>
-      upload.status < 300 ? resolve() : reject(failure(upload.status, upload.responseText));
-    upload.onerror = () => reject(new TypeError("The connection has failed."));
-    upload.send(body);
-  });
-
-// Repeats `work` while the network or the server is down.
-async function persist(work, onWait) {
-  for (let wait = 500; ; wait = Math.min(2 * wait, 8000)) {
+// Repeats `work` with exponential backoff until it succeeds or fails permanently. Before each
+// pause, this calls `onWait` with the error.
+async function retry(work, onWait) {
+  let delayMs = FIRST_RETRY_DELAY_MS;
+  while (true) {
     try {
       return await work();
     } catch (error) {
-      const isTransient =
-        error instanceof TypeError || [408, 429, 502, 503, 504].includes(error.status);
-      if (!isTransient && !error.type?.endsWith("missing-chunks")) throw error;
+      if (!isRetryable(error)) throw error;
       onWait(error);
-      await pause(wait);
     }
+
+    await pause(delayMs);
+    delayMs = Math.min(2 * delayMs, MAX_RETRY_DELAY_MS);
   }
 }
 
-// Calls `work` for each item, four at a time. After an error, it begins nothing new.
-async function inParallel(items, work) {
-  const rest = [...items];
-  const worker = async () => {
-    while (rest.length)
-      await work(rest.shift()).catch((error) => {
-        rest.length = 0;
-        throw error;
-      });
+// Returns a function that runs at most `limit` calls at once. Other calls wait in order.
+function createConcurrencyLimit(limit) {
+  const waiters = [];
+  let freeSlots = limit;
+
+  return async (work) => {
+    if (freeSlots > 0) freeSlots--;
+    else await new Promise((resolve) => waiters.push(resolve));
+
+    try {
+      return await work();
+    } finally {
+      const wakeNextWaiter = waiters.shift();
+      if (wakeNextWaiter) wakeNextWaiter();
+      else freeSlots++;
+    }
   };
-  const failed = (await Promise.allSettled([1, 2, 3, 4].map(worker))).find(
-    (result) => result.status === "rejected",
-  );
-  if (failed) throw failed.reason;
+}
+
+const withUploadSlot = createConcurrencyLimit(MAX_CONCURRENT_UPLOADS);
+
+// Calls `work` for each item, several at a time. If a call fails, this skips the remaining items,
+// waits for the running calls, and then throws the error.
+async function forEachInParallel(items, work) {
+  const remaining = [...items];
+  const runWorker = async () => {
+    try {
+      while (remaining.length > 0) await work(remaining.shift());
+    } catch (error) {
+      remaining.length = 0;
+      throw error;
+    }
+  };
+
+  const results = await Promise.allSettled(Array.from({ length: PARALLEL_WORKERS }, runWorker));
+  const failure = results.find((result) => result.status === "rejected");
+  if (failure) throw failure.reason;
 }

@@ -1,77 +1,95 @@
-// Asks for a name, or for a folder.
+// The dialogs that ask for a name and for a folder.
+//
+// Defines `askForName` and `askForFolder`. Uses `loadFolder` from `page.js`, and the helpers of
+// `elements.js` and `shared.js`.
 
-// Shows a dialog until `submit` succeeds or the user cancels, and resolves then. Errors appear in the dialog.
+// If the name is taken, WebDAV answers `MKCOL` with 405, and `MOVE` with 412.
+const NAME_TAKEN_STATUSES = [405, 412];
+
+// Shows a dialog until `submit` succeeds or the user cancels. Errors appear in the dialog. With
+// `isShared`, the dialog warns that the action will end share links.
 function showDialog(dialog, { title, action, isShared }, submit) {
-  const error = dialog.querySelector(".error");
-  error.textContent = "";
+  const errorText = dialog.querySelector(".error");
+  errorText.textContent = "";
   dialog.querySelector("h2").textContent = title;
   dialog.querySelector(".primary").textContent = action;
   dialog.querySelector(".warning").hidden = !isShared;
+
   dialog.querySelector(".cancel").onclick = () => dialog.close();
   dialog.querySelector("form").onsubmit = async (event) => {
     event.preventDefault();
     try {
       await submit();
       dialog.close();
-    } catch (failed) {
-      error.textContent = [405, 412].includes(failed.status)
+    } catch (error) {
+      errorText.textContent = NAME_TAKEN_STATUSES.includes(error.status)
         ? "Something with this name is already there."
-        : describe(failed);
+        : describeError(error);
     }
   };
+
   dialog.showModal();
-  return new Promise((resolve) => (dialog.onclose = resolve));
+  return new Promise((resolve) => {
+    dialog.onclose = resolve;
+  });
 }
 
-function askName({ name = "", ...texts }, submit) {
-  const input = find("#name");
+// Lets the user edit a name, and calls `submit` with the new name if it differs.
+function askForName({ name = "", ...dialogOptions }, submit) {
+  const input = $("name");
   input.value = name;
-  const closed = showDialog(find("#naming"), texts, async () => {
-    const chosen = input.value.trim();
-    if (/^\.{0,2}$|\//.test(chosen))
+
+  const closed = showDialog($("naming"), dialogOptions, async () => {
+    const newName = input.value.trim();
+    if (["", ".", ".."].includes(newName) || newName.includes("/")) {
       throw new Error("A name cannot contain a slash, or consist of one or two dots.");
-    if (chosen !== name) await submit(chosen);
+    }
+    if (newName !== name) await submit(newName);
   });
-  // The extension usually stays.
-  input.setSelectionRange(0, name.lastIndexOf(".") > 0 ? name.lastIndexOf(".") : name.length);
+
+  // Select the name without its extension, which users usually want to keep.
+  const lastDot = name.lastIndexOf(".");
+  input.setSelectionRange(0, lastDot > 0 ? lastDot : name.length);
   return closed;
 }
 
-// Lets the user choose a new folder for the entry at `path`.
-async function askFolder({ path, ...texts }, submit) {
-  const dialog = find("#moving");
-  let chosen;
-  async function open(folder) {
-    const { entries } = await readFolder(folder, Infinity);
-    const choice = (className, target, text) =>
-      element(
-        "li",
-        { className },
-        element(
-          "button",
-          {
-            type: "button",
-            onclick: () =>
-              open(target).catch(
-                (failed) => (dialog.querySelector(".error").textContent = describe(failed)),
-              ),
-          },
-          text,
-        ),
-      );
+// Lets the user choose a new folder for the entry at `path`, and calls `submit` with that folder.
+async function askForFolder({ path, ...dialogOptions }, submit) {
+  const dialog = $("moving");
+  let chosenFolder;
 
-    const folders = entries.filter((entry) => entry.kind === "folder" && entry.path !== path);
-    const rows = folders.map((entry) => choice("folder", entry.path, nameOf(entry.path)));
-    if (folder)
-      rows.unshift(
-        choice("up", parentOf(folder), `Up to ${nameOf(parentOf(folder)) || "My files"}`),
-      );
-    replaceRows(dialog.querySelector("ul"), rows);
-    find("#place").textContent = `My files${folder.replaceAll("/", " / ")}`;
+  async function openFolder(folder) {
+    const { entries } = await loadFolder(folder, Infinity);
+    const otherEntries = entries.filter((entry) => entry.path !== path);
+
+    replaceRows(dialog.querySelector("ul"), renderFolderChoices(folder, otherEntries, onChoose));
+    $("place").textContent = `My files${folder.replaceAll("/", " / ")}`;
     dialog.querySelector(".primary").disabled = folder === parentOf(path);
-    chosen = folder;
+    chosenFolder = folder;
   }
 
-  await open(parentOf(path));
-  await showDialog(dialog, texts, () => submit(chosen));
+  function onChoose(folder) {
+    openFolder(folder).catch((error) => {
+      dialog.querySelector(".error").textContent = describeError(error);
+    });
+  }
+
+  await openFolder(parentOf(path));
+  await showDialog(dialog, dialogOptions, () => submit(chosenFolder));
+}
+
+// Returns a row for the folder's parent if it has one, and for each folder among `entries`.
+function renderFolderChoices(folder, entries, onChoose) {
+  const renderChoice = (className, target, text) => {
+    const button = element("button", { type: "button", onclick: () => onChoose(target) }, text);
+    return element("li", { className }, button);
+  };
+
+  const subfolders = entries.filter((entry) => entry.kind === "folder");
+  const rows = subfolders.map(({ path }) => renderChoice("folder", path, nameOf(path)));
+  if (folder) {
+    const parent = parentOf(folder);
+    rows.unshift(renderChoice("up", parent, `Up to ${nameOf(parent) || "My files"}`));
+  }
+  return rows;
 }

@@ -1,44 +1,50 @@
-// Small parts of the page.
+// Small helpers for paths, errors, buttons, lists, and texts.
+//
+// Everything that this file defines is for the page's other files. It uses `isNetworkError` from
+// `client.js`, and the helpers of `shared.js`.
 
-const find = (selector) => document.querySelector(selector);
+// Paths look like `/photos/cat.jpg`. The root folder's path is the empty string.
 const nameOf = (path) => path.slice(path.lastIndexOf("/") + 1);
 const parentOf = (path) => path.slice(0, path.lastIndexOf("/"));
-const describe = (error) =>
-  error instanceof TypeError ? "The server cannot be reached." : error.message;
 
-// Wraps a handler, so that its error appears on the page.
-const reporting =
-  (handler) =>
-  async (...parts) => {
-    find("#error").textContent = "";
+function describeError(error) {
+  return isNetworkError(error) ? "The server cannot be reached." : error.message;
+}
+
+// Wraps an event handler, so that its error appears at the top of the page.
+function withErrorMessage(handler) {
+  return async (event) => {
+    $("error").textContent = "";
     try {
-      await handler(...parts);
+      await handler(event);
     } catch (error) {
-      find("#error").textContent = describe(error);
+      $("error").textContent = describeError(error);
     }
   };
+}
 
-const button = (text, handler) => element("button", { onclick: reporting(handler) }, text);
+function renderButton(text, handler) {
+  return element("button", { onclick: withErrorMessage(handler) }, text);
+}
 
-// Leaves an unchanged list alone. A click would be lost if its button were replaced before the release.
-function showRows(list, rows) {
-  const isSame =
+// Skipping an unchanged list protects clicks: if a button is replaced while the user holds the
+// mouse button down, the browser drops the click.
+function replaceRowsIfChanged(list, rows) {
+  const isUnchanged =
     rows.length === list.children.length &&
     rows.every((row, index) => row.isEqualNode(list.children[index]));
-  if (!isSame) replaceRows(list, rows);
+  if (!isUnchanged) replaceRows(list, rows);
 }
 
 function formatSize(bytes) {
-  const [unit, name] =
-    [
-      [1e12, "TB"],
-      [1e9, "GB"],
-      [1e6, "MB"],
-      [1e3, "kB"],
-    ].find(([unit]) => bytes >= unit) ?? [];
-  return unit ? `${Number((bytes / unit).toFixed(1))} ${name}` : `${bytes} B`;
+  const units = { TB: 1e12, GB: 1e9, MB: 1e6, kB: 1e3 };
+  for (const [unit, unitBytes] of Object.entries(units)) {
+    if (bytes >= unitBytes) return `${Number((bytes / unitBytes).toFixed(1))} ${unit}`;
+  }
+  return `${bytes} B`;
 }
 
+// Returns the time of day if `time` is today, and the date otherwise.
 function formatTime(time) {
   const date = new Date(time);
   const isToday = date.toDateString() === new Date().toDateString();

@@ -1,154 +1,253 @@
-// Uploads files, and shows which of their chunks the server had already.
+// Uploads files, and shows which of their chunks the server already had.
+//
+// Defines `enqueueUploads`, `isUploading`, `clearFinishedUploads`, and `listFiles`. Uses `CHUNKING`
+// from the server, `splitIntoChunks` from `chunking.js`, `refresh` from `page.js`, and the helpers
+// of `client.js`, `elements.js`, and `shared.js`.
 
-let queue = Promise.resolve();
-let unfinished = 0;
-addEventListener("beforeunload", (event) => unfinished && event.preventDefault());
+const MAX_UPLOAD_ROWS = 200;
+const KEEP_ALIVE_INTERVAL_MS = 10 * 60 * 1000;
 
-// Uploads pairs of a path and a file. `seen` is the newest version that the page showed at the drop.
-function enqueue(files, seen) {
-  unfinished += files.length;
-  // The server stores names in NFC, and macOS has them in NFD.
-  const start = ([path, file]) => upload(path.normalize(), file, seen).finally(() => unfinished--);
-  queue = queue.then(() => inParallel(files, start)).then(() => refresh().catch(() => {}));
+let uploadQueue = Promise.resolve();
+let pendingUploads = 0;
+
+const isUploading = () => pendingUploads > 0;
+
+// Ask for confirmation before the user leaves the page during an upload.
+addEventListener("beforeunload", (event) => {
+  if (isUploading()) event.preventDefault();
+});
+
+// Uploads items that have a `path` and a `file`, once all earlier uploads have finished. The
+// `seenVersion` is the newest version that the page was showing when the user chose the files.
+function enqueueUploads(items, seenVersion) {
+  pendingUploads += items.length;
+
+  const uploadItem = async ({ path, file }) => {
+    try {
+      // Normalize the path, because the server stores names in Unicode's NFC, and macOS uses NFD.
+      await upload(path.normalize(), file, seenVersion);
+    } finally {
+      pendingUploads--;
+    }
+  };
+  uploadQueue = uploadQueue
+    .then(() => forEachInParallel(items, uploadItem))
+    .then(() => refresh().catch(() => {}));
 }
 
-async function upload(path, file, seen) {
-  const status = element("small", {}, "reading");
-  const bar = element("div", { className: "chunks" });
-  const title = element("span", { className: "grow" }, path.slice(1));
-  const row = element("li", {}, element("div", { className: "row" }, title, status), bar);
-  find("#uploads").hidden = false;
-  find("#uploads ul").prepend(row);
-  find("#uploads li.done:nth-child(n + 200)")?.remove();
-  const say = (text) => (status.textContent = text);
-  const patiently = (work) =>
-    persist(work, (error) => {
-      say(error.status ? `${error.message} Trying again.` : "waiting for the connection");
-    });
+// A row in the list of uploads, with a status text and a bar that has one segment for each chunk.
+class UploadRow {
+  #row;
+  #status = element("small", {}, "reading");
+  #bar = element("div", { className: "chunks" });
+
+  // Adds the row at the top of the list.
+  constructor(path) {
+    const title = element("span", { className: "grow" }, path.slice(1));
+    const heading = element("div", { className: "row" }, title, this.#status);
+    this.#row = element("li", {}, heading, this.#bar);
+
+    const card = $("uploads");
+    card.hidden = false;
+    card.querySelector("ul").prepend(this.#row);
+    card.querySelector(`li.done:nth-child(n + ${MAX_UPLOAD_ROWS})`)?.remove();
+  }
+
+  showStatus(text) {
+    this.#status.textContent = text;
+  }
+
+  // Appends a segment to the bar, and returns it. Its width is proportional to `weight`.
+  addSegment(weight) {
+    return this.#bar.appendChild(element("i", { style: `flex-grow: ${weight}` }));
+  }
+
+  finish(outcome, text) {
+    this.showStatus(text);
+    this.#row.className = outcome;
+  }
+}
+
+function fillSegment(segment, fraction) {
+  segment.style.setProperty("--sent", `${100 * fraction}%`);
+}
+
+function clearFinishedUploads() {
+  for (const row of $("uploads").querySelectorAll(".done, .failed")) row.remove();
+  $("uploads").hidden = !isUploading();
+}
+
+// Retries `work`, and shows in the row why the upload is waiting.
+function retryWithStatus(row, work) {
+  return retry(work, (error) => {
+    row.showStatus(error.status ? `${error.message} Trying again.` : "waiting for the connection");
+  });
+}
+
+// Uploads a file, or creates an empty folder if `file` is `null`. Errors appear in its row.
+async function upload(path, file, seenVersion) {
+  const row = new UploadRow(path);
   try {
-    if (file) {
-      const base = await patiently(() => baseOf(path, seen));
-      // Without HTTPS or localhost, browsers offer no SHA-256.
-      say(
-        await (crypto.subtle ? sendChunks : sendWhole)({ path, file, base, bar, say, patiently }),
-      );
-    } else {
-      await patiently(() => createFolder(path));
-      say("empty folder");
+    if (!file) {
+      await retryWithStatus(row, () => createFolder(path));
+      row.finish("done", "empty folder");
+      return;
     }
-    row.className = "done";
+
+    const baseEtag = await retryWithStatus(row, () => findBaseEtag(path, seenVersion));
+    // Chunks are named by their SHA-256, which browsers offer only over HTTPS and on localhost.
+    const uploadFile = crypto.subtle ? uploadInChunks : uploadWhole;
+    const summary = await uploadFile(path, file, baseEtag, row);
+    row.finish("done", summary);
   } catch (error) {
-    say(error.message);
-    row.className = "failed";
+    row.finish("failed", error.message);
   }
 }
 
 async function createFolder(path) {
   await createParents(path);
   try {
-    await request("MKCOL", `/dav${encode(path)}`);
+    await request("MKCOL", `/dav${encodePath(path)}`);
   } catch (error) {
     if (error.status !== 405) throw error;
-    // Something has this name already. Listing it fails unless it is a folder.
-    await json("GET", `/folders${encode(path)}`);
+
+    // The name is taken, which is fine if it is a folder. Listing it fails if it is a file.
+    await requestJson("GET", `/folders${encodePath(path)}`);
   }
 }
 
-// Ignores the answers, because most parents exist already. If one is still missing, the next request fails.
+// Tries to create every folder above a path. This ignores the responses, because most of those
+// folders already exist. If one is still missing afterward, the caller's next request fails.
 async function createParents(path) {
   const names = path.split("/");
   for (let depth = 2; depth < names.length; depth++) {
-    await fetch(`/dav${encode(names.slice(0, depth).join("/"))}`, { method: "MKCOL" });
+    const parent = names.slice(0, depth).join("/");
+    await fetch(`/dav${encodePath(parent)}`, { method: "MKCOL" });
   }
 }
 
-// Returns the etag of the version that the user has seen, and that this upload may replace.
-async function baseOf(path, seen) {
-  const history = await json("GET", `/versions${encode(path)}?before=${seen + 1}`);
-  return history.find((version) => version.path === path && version.kind !== "kept")?.etag;
+// Returns the ETag that the file had when the user chose to upload, if it existed. The upload
+// replaces only that version, so that it cannot overwrite a change that the user has not seen.
+async function findBaseEtag(path, seenVersion) {
+  const url = `/versions${encodePath(path)}?before=${seenVersion + 1}`;
+  const versions = await requestJson("GET", url);
+  return versions.find((version) => version.path === path && version.kind !== "kept")?.etag;
 }
 
-async function sendChunks({ path, file, base, bar, say, patiently }) {
+// Uploads the chunks that the server lacks, and then saves the file as a list of hashes. Returns
+// the final status text.
+async function uploadInChunks(path, file, baseEtag, row) {
   const chunks = [];
-  for await (const chunk of cut(file)) {
-    chunks.push({
-      ...chunk,
-      mark: bar.appendChild(element("i", { style: `flex-grow: ${chunk.content.size}` })),
-    });
+  for await (const { hash, content } of splitIntoChunks(file)) {
+    chunks.push({ hash, content, sentBytes: 0, segment: row.addSegment(content.size) });
   }
   const hashes = chunks.map((chunk) => chunk.hash);
-  const progress = () => {
-    const sent = chunks.reduce((sum, chunk) => sum + (chunk.sent ?? 0), 0);
-    return `${formatSize(sent)} of ${formatSize(file.size)} sent`;
+  const describeChunks = () => {
+    const sentBytes = chunks.reduce((sum, chunk) => sum + chunk.sentBytes, 0);
+    return describeProgress(sentBytes, file);
   };
-  // The server keeps chunks for a day after it was last asked for them, and a slow line can take longer.
-  const keepAlive = setInterval(() => json("POST", "/missing", hashes).catch(() => {}), 600_000);
-  const saved = await patiently(async () => {
-    const missing = new Set(await json("POST", "/missing", hashes));
-    const toSend = new Set(chunks.filter((chunk) => missing.delete(chunk.hash)));
-    for (const chunk of chunks) if (!toSend.has(chunk)) chunk.mark.dataset.state ??= "known";
-    await checkSpace([...toSend].reduce((sum, chunk) => sum + chunk.content.size, 0));
 
-    await inParallel(toSend, (chunk) =>
-      withConnection(async () => {
-        const show = (bytes) => {
-          chunk.sent = bytes;
-          showProgress(chunk.mark, bytes / chunk.content.size);
-          say(progress());
-        };
-        // Reading fails if the file has changed on the disk. During the request, that would look like an outage.
-        await send(`/chunks/${chunk.hash}`, await chunk.content.arrayBuffer(), show);
-        show(chunk.content.size);
-        chunk.mark.dataset.state = "sent";
-      }),
-    );
-    return json("PUT", `/files${encode(path)}`, {
-      chunks: hashes,
-      base,
-      modified: file.lastModified,
-    });
+  // The server keeps unused chunks for a day after it was last asked about them. An upload on a
+  // slow network can take longer, so keep asking.
+  const findMissingHashes = () => requestJson("POST", "/missing", hashes);
+  const keepAlive = setInterval(() => findMissingHashes().catch(() => {}), KEEP_ALIVE_INTERVAL_MS);
+
+  const savedFile = await retryWithStatus(row, async () => {
+    const missingHashes = await findMissingHashes();
+    await uploadMissingChunks(chunks, missingHashes, () => row.showStatus(describeChunks()));
+
+    const body = { chunks: hashes, base: baseEtag, modified: file.lastModified };
+    return requestJson("PUT", `/files${encodePath(path)}`, body);
   }).finally(() => clearInterval(keepAlive));
-  return saved.path === path
-    ? progress()
-    : `another device was faster: saved as ${nameOf(saved.path)}`;
+
+  if (savedFile.path === path) return describeChunks();
+  return `another device was faster: saved as ${nameOf(savedFile.path)}`;
 }
 
-// Fails before a file that cannot fit has used up the rest of the quota. A single chunk leaves nothing behind anyway.
-async function checkSpace(bytes) {
-  if (bytes <= CHUNKING.min) return;
-  const { used, quota } = await json("GET", "/folders");
-  if (used + bytes > quota)
-    throw new Error(
-      `This needs ${formatSize(bytes)}, but only ${formatSize(Math.max(0, quota - used))} are free.`,
-    );
+async function uploadMissingChunks(chunks, missingHashes, onProgress) {
+  const neededHashes = new Set(missingHashes);
+  const chunksToSend = [];
+  for (const chunk of chunks) {
+    // Remove the hash from the set, so that a chunk that occurs twice is sent only once.
+    const isNeeded = neededHashes.delete(chunk.hash);
+    if (isNeeded) chunksToSend.push(chunk);
+    else chunk.segment.dataset.state ??= "known";
+  }
+
+  await checkFreeSpace(chunksToSend.reduce((sum, chunk) => sum + chunk.content.size, 0));
+  await forEachInParallel(chunksToSend, (chunk) =>
+    withUploadSlot(() => uploadChunk(chunk, onProgress)),
+  );
 }
 
-const showProgress = (mark, share) => mark.style.setProperty("--sent", `${100 * share}%`);
-
-async function sendWhole({ path, file, base, bar, say, patiently }) {
-  const mark = bar.appendChild(element("i", { style: "flex-grow: 1" }));
-  const show = (bytes) => {
-    showProgress(mark, bytes / file.size);
-    say(`${formatSize(bytes)} of ${formatSize(file.size)} sent`);
+async function uploadChunk(chunk, onProgress) {
+  const showProgress = (sentBytes) => {
+    chunk.sentBytes = sentBytes;
+    fillSegment(chunk.segment, sentBytes / chunk.content.size);
+    onProgress();
   };
-  const condition = base ? { "if-match": `"${base}"` } : { "if-none-match": "*" };
-  const headers = { ...condition, "x-oc-mtime": Math.floor(file.lastModified / 1000) };
-  await patiently(async () => {
+
+  // Read the chunk before sending it. Reading fails if the file has changed on the disk, and during
+  // a request, that failure would look like a network error and be retried forever.
+  const body = await chunk.content.arrayBuffer();
+  await putWithProgress(`/chunks/${chunk.hash}`, body, showProgress);
+
+  showProgress(chunk.content.size);
+  chunk.segment.dataset.state = "sent";
+}
+
+// Fails early if an upload cannot fit, because its first chunks would otherwise use up the rest of
+// the quota. A single small chunk needs no check: if the server refuses it, nothing is left behind.
+async function checkFreeSpace(bytes) {
+  if (bytes <= CHUNKING.min) return;
+
+  const { used, quota } = await requestJson("GET", "/folders");
+  if (used + bytes <= quota) return;
+
+  const freeBytes = Math.max(0, quota - used);
+  throw new Error(`This needs ${formatSize(bytes)}, but only ${formatSize(freeBytes)} are free.`);
+}
+
+// Uploads a file with one WebDAV request. Returns the final status text.
+async function uploadWhole(path, file, baseEtag, row) {
+  const segment = row.addSegment(1);
+  const showProgress = (sentBytes) => {
+    fillSegment(segment, sentBytes / file.size);
+    row.showStatus(describeProgress(sentBytes, file));
+  };
+
+  const url = `/dav${encodePath(path)}`;
+  const precondition = baseEtag ? { "if-match": `"${baseEtag}"` } : { "if-none-match": "*" };
+  const headers = { ...precondition, "x-oc-mtime": Math.floor(file.lastModified / 1000) };
+  await retryWithStatus(row, async () => {
     await createParents(path);
-    await withConnection(() => send(`/dav${encode(path)}`, file, show, headers));
+    await withUploadSlot(() => putWithProgress(url, file, showProgress, headers));
   });
-  mark.dataset.state = "sent";
+
+  segment.dataset.state = "sent";
   return `${formatSize(file.size)} sent`;
 }
 
-// Returns pairs of a path and a file for a dropped file or folder. An empty folder has `null` as its file.
-async function walk(entry, folder) {
+function describeProgress(sentBytes, file) {
+  return `${formatSize(sentBytes)} of ${formatSize(file.size)} sent`;
+}
+
+// Returns the items for `enqueueUploads` for a file or a folder that was dropped into `folder`. An
+// empty folder becomes an item whose `file` is `null`.
+async function listFiles(entry, folder) {
   const path = `${folder}/${entry.name}`;
-  if (entry.isFile) return [[path, await new Promise((...ends) => entry.file(...ends))]];
-  const reader = entry.createReader();
-  const found = [];
-  for (let batch; (batch = await new Promise((...ends) => reader.readEntries(...ends))).length; ) {
-    for (const child of batch) found.push(await walk(child, path));
+  if (entry.isFile) {
+    const file = await new Promise((resolve, reject) => entry.file(resolve, reject));
+    return [{ path, file }];
   }
-  return found.length ? found.flat() : [[path, null]];
+
+  // The reader returns the folder's entries in batches, and an empty batch at the end.
+  const reader = entry.createReader();
+  const lists = [];
+  while (true) {
+    const batch = await new Promise((resolve, reject) => reader.readEntries(resolve, reject));
+    if (batch.length === 0) break;
+    for (const child of batch) lists.push(await listFiles(child, path));
+  }
+  return lists.length > 0 ? lists.flat() : [{ path, file: null }];
 }
