@@ -1,39 +1,68 @@
-const time = (seconds) =>
-  new Date(1000 * Math.round(seconds)).toISOString().slice(seconds < 3600 ? 14 : 12, 19);
-const speed = (kbit) =>
-  kbit < 1000 ? `${Math.round(kbit)} kbit/s` : `${+(kbit / 1000).toFixed(1)} Mbit/s`;
+// The state and the helpers that the page's files share.
+//
+// Defines `me`, `serverStatus`, `showError`, `requireSignIn`, `createOrderedFetch`,
+// `formatDuration`, `formatBitrate`, and `languageName`. Uses `signedIn` from `sign_in.html`, and
+// the helpers of `shared.js`.
 
-// The user who is signed in, if any.
+const ERROR_DISPLAY_MS = 8000;
+
+// The user's account. `page.js` sets it after signing in, so it is undefined for guests.
 let me;
+let errorTimer;
 
-function explain(error) {
-  Object.assign($("problem"), { hidden: false, textContent: error.message });
-  clearTimeout(explain.timer);
-  explain.timer = setTimeout(() => ($("problem").hidden = true), 8000);
+function showError(error) {
+  $("problem").hidden = false;
+  $("problem").textContent = error.message;
+
+  clearTimeout(errorTimer);
+  errorTimer = setTimeout(() => {
+    $("problem").hidden = true;
+  }, ERROR_DISPLAY_MS);
 }
 
-// Wraps the handler of something that only users with an account can do.
-const action = (work) => async (event) => {
-  event.preventDefault();
-  if (!me) $("ask-sign-in")?.click();
-  await signedIn;
-  await work(event).catch(explain);
-};
+// Wraps an event handler that needs an account. A guest is asked to sign in, and the handler runs
+// afterward. Its error appears on the page.
+function requireSignIn(handler) {
+  return async (event) => {
+    event.preventDefault();
+    if (!me) $("ask-sign-in")?.click();
 
-// Returns a `fetchJson` that sends one request at a time, so that an old answer never replaces a newer one.
-function inOrder() {
-  let last;
-  return (path) => (last = Promise.allSettled([last]).then(() => fetchJson(path)));
+    await signedIn;
+    await handler(event).catch(showError);
+  };
+}
+
+// Returns a function like `fetchJson` that sends one request at a time, so that an old response
+// never arrives after a newer one and overwrites it.
+function createOrderedFetch() {
+  let lastRequest;
+  return (path) => {
+    lastRequest = Promise.allSettled([lastRequest]).then(() => fetchJson(path));
+    return lastRequest;
+  };
+}
+
+// Returns a text such as `04:05`, or `1:04:05` from one hour on.
+function formatDuration(seconds) {
+  const timestamp = new Date(1000 * Math.round(seconds)).toISOString();
+  const time = timestamp.slice("1970-01-01T".length, -".000Z".length);
+  return seconds < 3600 ? time.slice(-"mm:ss".length) : time.slice(-"h:mm:ss".length);
+}
+
+function formatBitrate(kbitPerSecond) {
+  if (kbitPerSecond < 1000) return `${Math.round(kbitPerSecond)} kbit/s`;
+  return `${Number((kbitPerSecond / 1000).toFixed(1))} Mbit/s`;
 }
 
 function languageName(code) {
+  if (code === "und") return "Unknown language";
+
   try {
-    return code === "und"
-      ? "Unknown language"
-      : new Intl.DisplayNames("en", { type: "language" }).of(code);
+    return new Intl.DisplayNames("en", { type: "language" }).of(code);
   } catch {
+    // The code comes from an uploaded file, and `Intl` throws if it is malformed.
     return code;
   }
 }
 
-const status = await fetchJson("/status");
+const serverStatus = await fetchJson("/status");

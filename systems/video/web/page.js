@@ -1,73 +1,90 @@
-// The list of videos, and the start of the page.
-let listings = 0;
+// Shows the list of videos, and starts the page.
+//
+// Defines `showVideos`, and sets `me`. Uses the globals of `common.js`, `watch.js`, `upload.js`,
+// and `shared.js`, and `signedIn` from `sign_in.html`.
 
-function listItem({ id, title, owner, likes, files, media }) {
-  const href = `/?watch=${id}`;
-  // Without a reload, uploads go on.
-  const onclick = (event) => {
-    if (event.ctrlKey || event.metaKey) return;
-    event.preventDefault();
-    history.pushState(null, "", href);
-    scrollTo(0, 0);
-    watch(id).catch(explain);
-  };
-  const details = `${owner} · ${time(media.seconds)} · ${likes} ${likes === 1 ? "like" : "likes"}`;
-  return element(
-    "li",
-    {},
-    element(
-      "a",
-      { href, onclick },
-      element("img", { src: `${files}thumbnail-0.jpg`, alt: "" }),
-      element("div", {}, element("strong", {}, title), element("small", {}, details)),
-    ),
-  );
-}
+const VIDEOS_PAGE_SIZE = 24;
 
+let latestListingId = 0;
+
+// Shows the search results or the selected list, and returns the videos that it has loaded. With
+// `before`, the number of the last video so far, this appends the next page instead.
 async function showVideos(before) {
-  const [words, listing] = [$("search").value.trim(), ++listings];
-  const path = words
-    ? `/videos?q=${encodeURIComponent(words)}`
-    : document.querySelector("#lists [aria-pressed=true]").value;
+  latestListingId++;
+  const listingId = latestListingId;
+
+  const query = $("search").value.trim();
+  const path = query
+    ? `/videos?q=${encodeURIComponent(query)}`
+    : $("lists").querySelector("[aria-pressed=true]").value;
   const videos = await fetchJson(before ? `${path}&before=${before}` : path);
-  if (listing !== listings) return videos;
-  $("videos")[before ? "append" : "replaceChildren"](...videos.map(listItem));
+  if (listingId !== latestListingId) return videos;
+
+  const rows = videos.map(renderVideoRow);
+  if (before) $("videos").append(...rows);
+  else $("videos").replaceChildren(...rows);
+
   $("none").hidden = $("videos").children.length > 0;
-  $("lists").hidden = !me || Boolean(words);
-  Object.assign($("more"), {
-    hidden: Boolean(words) || videos.length < 24,
-    onclick: () => showVideos(videos.at(-1).number).catch(explain),
-  });
+  $("lists").hidden = !me || Boolean(query);
+  $("more").hidden = Boolean(query) || videos.length < VIDEOS_PAGE_SIZE;
+  $("more").onclick = () => showVideos(videos.at(-1).number).catch(showError);
   return videos;
 }
 
-$("search").oninput = () => showVideos().catch(explain);
-// On a phone, the results are below the open video.
+function renderVideoRow({ id, title, owner, likes, files, media }) {
+  const href = `/?watch=${id}`;
+
+  // Open the video without loading a new page, which would interrupt the uploads.
+  const onclick = (event) => {
+    const wantsNewTab = event.ctrlKey || event.metaKey;
+    if (wantsNewTab) return;
+
+    event.preventDefault();
+    history.pushState(null, "", href);
+    scrollTo(0, 0);
+    openVideo(id).catch(showError);
+  };
+
+  const likesText = likes === 1 ? "1 like" : `${likes} likes`;
+  const details = `${owner} · ${formatDuration(media.seconds)} · ${likesText}`;
+  const link = element(
+    "a",
+    { href, onclick },
+    element("img", { src: `${files}thumbnail-0.jpg`, alt: "" }),
+    element("div", {}, element("strong", {}, title), element("small", {}, details)),
+  );
+  return element("li", {}, link);
+}
+
+// Opens the video that the URL names, or else the first video of the initial list.
+async function openVideoFromUrl() {
+  const id = new URLSearchParams(location.search).get("watch") ?? (await initialVideos)[0]?.id;
+  await openVideo(id).catch(showError);
+}
+
+$("search").oninput = () => showVideos().catch(showError);
+// On a phone, the results are below the open video, so Enter scrolls to them.
 $("search").onkeydown = ({ key }) =>
   key === "Enter" &&
   document.querySelector("aside").scrollIntoView({ behavior: "smooth", block: "nearest" });
+
 for (const button of $("lists").children) {
   button.onclick = () => {
     for (const other of $("lists").children) other.ariaPressed = other === button;
-    showVideos().catch(explain);
+    showVideos().catch(showError);
   };
 }
 
-const firstVideos = showVideos();
-const watchAddress = async () =>
-  watch(new URLSearchParams(location.search).get("watch") ?? (await firstVideos)[0]?.id).catch(
-    explain,
-  );
-addEventListener("popstate", watchAddress);
-const firstVideo = watchAddress();
+const initialVideos = showVideos();
+addEventListener("popstate", openVideoFromUrl);
+const initialVideoOpened = openVideoFromUrl();
 
+// Guests can watch videos, too. The rest of this file runs only once the user has signed in.
 me = await signedIn;
-if (video) adoptGuestDraft();
+if (openedVideo) adoptGuestDraft();
 $("mine").value = `/videos?owner=${me.name}`;
-await firstVideo;
-await Promise.all([
-  showVideos(),
-  showUnfinished(),
-  video && refreshAbout(),
-  video && showComments(),
-]).catch(explain);
+
+await initialVideoOpened;
+const updates = [showVideos(), refreshUnfinished()];
+if (openedVideo) updates.push(refreshVideoDetails(), showComments());
+await Promise.all(updates).catch(showError);

@@ -1,75 +1,124 @@
-// The browser's own player. It chooses the rendition, but it keeps what it has buffered, which can be a whole clip.
-// So a new bandwidth or language prepares a second player, which takes over when it is ready.
-const playsHls = Boolean(element("video").canPlayType("application/vnd.apple.mpegurl"));
-// The seconds that the second player gets to fill its buffer.
-const LEAD = 3;
+// Plays a video in the browser's own player. That player chooses the rendition by itself, but it
+// keeps whatever it has buffered, which can be the whole clip. To make a new bandwidth or language
+// take effect, this file prepares a second player, which takes over once it is ready.
+//
+// Defines `player`, `supportsHls`, `selectedBandwidth`, `play`, and `replacePlayer`. Uses the
+// globals of `common.js` and `shared.js`.
+
+const supportsHls = Boolean(element("video").canPlayType("application/vnd.apple.mpegurl"));
+// How long the second player gets to fill its buffer.
+const HANDOVER_SECONDS = 3;
+// Videos that are shorter than this play in a loop.
+const SHORT_CLIP_SECONDS = 30;
+
 let player;
 let nextPlayer;
 
-const chosenKbit = () => status.bandwidths[$("bandwidth").value];
+// Returns the limit in kbit/s that the slider is set to, or `undefined` for no limit.
+const selectedBandwidth = () => serverStatus.bandwidths[$("bandwidth").value];
 
 function createPlayer({ files, media }) {
-  const prefix = chosenKbit() ? `/kbit/${chosenKbit()}` : "";
-  const file = playsHls ? `master-${$("language").value || 0}.m3u8` : "plain.mp4";
-  const tracks = media.subtitles.map((code, track) =>
+  // The server throttles all files under a path such as `/kbit/80`.
+  const throttlePrefix = selectedBandwidth() ? `/kbit/${selectedBandwidth()}` : "";
+  const fileName = supportsHls ? `master-${$("language").value || 0}.m3u8` : "plain.mp4";
+
+  const subtitleTracks = media.subtitles.map((code, index) =>
     element("track", {
-      src: `${files}subtitles-${track}.vtt`,
+      src: `${files}subtitles-${index}.vtt`,
       srclang: code,
       label: languageName(code),
     }),
   );
-  const options = {
-    src: prefix + files + file,
+  const properties = {
+    src: throttlePrefix + files + fileName,
     controls: true,
     playsInline: true,
     preload: "auto",
     muted: true,
+    loop: media.seconds < SHORT_CLIP_SECONDS,
   };
-  const made = element("video", { ...options, loop: media.seconds < 30 }, ...tracks);
-  made.onerror = () =>
-    made === player && explain(new Error("The video cannot be played. It may have been deleted."));
-  return made;
+
+  const newPlayer = element("video", properties, ...subtitleTracks);
+  newPlayer.onerror = () => {
+    if (newPlayer !== player) return;
+    showError(new Error("The video cannot be played. It may have been deleted."));
+  };
+  return newPlayer;
 }
 
-function discard(old) {
-  old?.removeAttribute("src");
-  old?.load();
-  old?.remove();
+function discardPlayer(oldPlayer) {
+  if (!oldPlayer) return;
+
+  // Loading without a source makes the browser stop downloading.
+  oldPlayer.removeAttribute("src");
+  oldPlayer.load();
+  oldPlayer.remove();
 }
 
+// Stops the current video, and plays `video` from its start if one is given.
 function play(video) {
-  [player, nextPlayer].forEach(discard);
-  [player, nextPlayer] = [video && createPlayer(video), undefined];
+  discardPlayer(player);
+  discardPlayer(nextPlayer);
+  player = video ? createPlayer(video) : undefined;
+  nextPlayer = undefined;
   if (!player) return;
-  // Browsers allow sound only after a click.
-  Object.assign(player, { autoplay: true, muted: !navigator.userActivation?.hasBeenActive });
+
+  // Browsers allow autoplay with sound only after the user has interacted with the page.
+  player.autoplay = true;
+  player.muted = !navigator.userActivation?.hasBeenActive;
   $("screen").append(player);
 }
 
+// Switches to a new player without interrupting the playback. A later call, or a call of `play`,
+// cancels the switch.
 async function replacePlayer(video) {
-  discard(nextPlayer);
-  const next = (nextPlayer = createPlayer(video));
-  const once = (name) =>
-    new Promise((resolve) => next.addEventListener(name, resolve, { once: true }));
-  $("screen").prepend(next);
-  await once("canplay");
-  // A short clip starts again, because a jump would leave its start unloaded when it repeats.
-  if (!next.loop && next === nextPlayer) {
-    const lead = player.paused ? 0 : LEAD;
-    next.currentTime = player.currentTime + lead * player.playbackRate;
-    await Promise.all([once("seeked"), pause(1000 * lead)]);
+  discardPlayer(nextPlayer);
+  const newPlayer = createPlayer(video);
+  nextPlayer = newPlayer;
+  const isCanceled = () => nextPlayer !== newPlayer;
+
+  $("screen").prepend(newPlayer);
+  await waitForEvent(newPlayer, "canplay");
+  if (isCanceled()) return;
+
+  // A looping clip restarts instead. After a seek, its start would not be loaded when it repeats.
+  if (!newPlayer.loop) await bufferAhead(newPlayer);
+  if (isCanceled()) return;
+
+  const { muted, paused } = player;
+  copySettings(player, newPlayer);
+  if (!paused) await startPlayback(newPlayer);
+  if (isCanceled()) return;
+
+  // The new player stays muted until now, so that the user never hears both.
+  newPlayer.muted = muted;
+  discardPlayer(player);
+  player = newPlayer;
+  nextPlayer = undefined;
+}
+
+// Seeks to where the current player will be in a few seconds, and waits until it has got there.
+async function bufferAhead(newPlayer) {
+  const seconds = player.paused ? 0 : HANDOVER_SECONDS;
+  newPlayer.currentTime = player.currentTime + seconds * player.playbackRate;
+  await Promise.all([waitForEvent(newPlayer, "seeked"), pause(1000 * seconds)]);
+}
+
+function copySettings(oldPlayer, newPlayer) {
+  newPlayer.volume = oldPlayer.volume;
+  newPlayer.playbackRate = oldPlayer.playbackRate;
+  for (const [index, track] of [...newPlayer.textTracks].entries()) {
+    track.mode = oldPlayer.textTracks[index].mode;
   }
-  if (next !== nextPlayer) return;
-  const { muted, volume, playbackRate, paused, textTracks } = player;
-  Object.assign(next, { volume, playbackRate });
-  [...next.textTracks].forEach((track, index) => (track.mode = textTracks[index].mode));
-  if (!paused) {
-    const start = next.currentTime;
-    next.play().catch(() => {});
-    while (next.currentTime === start) await once("timeupdate");
-  }
-  if (next !== nextPlayer) return;
-  next.muted = muted;
-  discard(player);
-  [player, nextPlayer] = [next, undefined];
+}
+
+// Starts a player, and waits until its position really advances.
+async function startPlayback(newPlayer) {
+  const startTime = newPlayer.currentTime;
+  newPlayer.play().catch(() => {});
+  while (newPlayer.currentTime === startTime) await waitForEvent(newPlayer, "timeupdate");
+}
+
+function waitForEvent(target, type) {
+  return new Promise((resolve) => target.addEventListener(type, resolve, { once: true }));
 }

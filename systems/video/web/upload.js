@@ -1,6 +1,17 @@
-// A small client of tus, and the list of videos that are not published yet.
-const CHUNK = 8 << 20;
-const STEPS = {
+// A small client for tus, the protocol for resumable uploads, and the list of the user's videos
+// that are not published yet.
+//
+// Defines `refreshUnfinished`. Uses `showVideos` from `page.js`, and the globals of `common.js` and
+// `shared.js`.
+
+const CHUNK_BYTES = 8 * 1024 * 1024;
+const RETRY_DELAY_MS = 2000;
+// Besides server errors, these are worth a retry: a timeout, a wrong offset, an upload that another
+// request is still writing to, and the rate limit.
+const RETRYABLE_STATUSES = [408, 409, 423, 429];
+const POLL_INTERVAL_MS = 1000;
+
+const STEP_LABELS = {
   fetch: "Fetching",
   probe: "Examining",
   transcode: "Transcoding",
@@ -8,138 +19,196 @@ const STEPS = {
   publish: "Publishing",
   announce: "Publishing",
 };
-const sending = new Set();
-const fetchUnfinished = inOrder();
-let unfinished = [];
-let nextLook;
-let queue = Promise.resolve();
 
-// Returns a header of the response. tus has no bodies, which are all that `fetchJson` returns.
-async function tus(method, path, header, { headers, body } = {}) {
+// The ids of the uploads that this page is sending or has queued. It sends one at a time.
+const activeUploads = new Set();
+let uploadQueue = Promise.resolve();
+
+const fetchUnfinished = createOrderedFetch();
+let unfinishedVideos = [];
+let pollTimer;
+
+// Sends a tus request, and returns the response's headers. This cannot use `fetchJson`, which
+// returns only the body, because tus puts its results in headers.
+async function sendTusRequest(method, path, { headers, body } = {}) {
   const response = await fetch(path, {
     method,
     body,
     headers: { "tus-resumable": "1.0.0", ...headers },
   });
-  if (response.ok) return response.headers.get(header);
+  if (response.ok) return response.headers;
+
   const problem = await response.json().catch(() => ({}));
-  throw Object.assign(new Error(problem.detail ?? response.statusText), {
-    status: response.status,
-  });
+  const error = new Error(problem.detail ?? response.statusText);
+  throw Object.assign(error, { status: response.status });
 }
 
+// Queues the upload of a file. The upload's id is kept in the local storage, so that choosing the
+// same file again resumes the upload, even after a reload.
 async function startUpload(file) {
-  // The same file continues its upload, also after a reload of the page.
-  const key = JSON.stringify([me.name, file.name, file.size, file.lastModified]);
-  let id = unfinished.find(
-    ({ id, state }) => state === "uploading" && id === localStorage.getItem(key),
-  )?.id;
+  const storageKey = JSON.stringify([me.name, file.name, file.size, file.lastModified]);
+  let id = findResumableUpload(storageKey);
   if (!id) {
-    if (file.size === 0) throw new Error(`${file.name} is empty.`);
-    const title = btoa(
-      String.fromCharCode(...new TextEncoder().encode(file.name.replace(/(?<=.)\.\w+$/, ""))),
-    );
-    const headers = { "upload-length": file.size, "upload-metadata": `title ${title}` };
-    id = (await tus("POST", "/uploads", "location", { headers })).split("/").pop();
-    localStorage.setItem(key, id);
+    id = await createUpload(file);
+    localStorage.setItem(storageKey, id);
   }
-  if (sending.has(id)) return;
-  sending.add(id);
-  queue = queue
-    .then(() => send(file, id))
-    .then(() => localStorage.removeItem(key), explain)
+  if (activeUploads.has(id)) return;
+
+  activeUploads.add(id);
+  uploadQueue = uploadQueue
+    .then(() => sendFile(file, id))
+    .then(() => localStorage.removeItem(storageKey), showError)
     .then(() => {
-      sending.delete(id);
-      showUnfinished();
+      activeUploads.delete(id);
+      refreshUnfinished();
     });
-  await showUnfinished();
+  await refreshUnfinished();
 }
 
-async function send(file, id) {
-  const offsetAfter = async (method, options) =>
-    Number(await tus(method, `/uploads/${id}`, "upload-offset", options));
-  for (let offset; offset !== file.size; ) {
+// Returns the stored id of an upload if the server is still waiting for the rest of its file.
+function findResumableUpload(storageKey) {
+  const id = localStorage.getItem(storageKey);
+  const isResumable = unfinishedVideos.some(
+    (video) => video.id === id && video.state === "uploading",
+  );
+  return isResumable ? id : null;
+}
+
+// Creates an upload on the server, and returns its id.
+async function createUpload(file) {
+  if (file.size === 0) throw new Error(`${file.name} is empty.`);
+
+  // The title is the file's name without its extension. tus expects metadata in Base64.
+  const title = file.name.replace(/(?<=.)\.\w+$/, "");
+  const encodedTitle = btoa(String.fromCharCode(...new TextEncoder().encode(title)));
+  const headers = { "upload-length": file.size, "upload-metadata": `title ${encodedTitle}` };
+
+  const responseHeaders = await sendTusRequest("POST", "/uploads", { headers });
+  return responseHeaders.get("location").split("/").pop();
+}
+
+// Sends the part of a file that the server does not have yet.
+async function sendFile(file, id) {
+  const path = `/uploads/${id}`;
+  while (true) {
     try {
-      offset ??= await offsetAfter("HEAD");
-      // Tells a file that has been moved or changed from a broken connection.
-      const body = await file
-        .slice(offset, offset + CHUNK)
-        .arrayBuffer()
-        .catch((error) => {
-          throw { message: error.message, status: 400 };
-        });
-      offset = await offsetAfter("PATCH", {
-        body,
-        headers: { "upload-offset": offset, "content-type": "application/offset+octet-stream" },
-      });
+      let offset = await fetchOffset(path);
+      while (offset !== file.size) offset = await sendChunk(path, file, offset);
+      return;
     } catch (error) {
+      // The upload no longer exists, for example because the user has canceled it.
       if (error.status === 404) return;
-      if (error.status < 500 && ![408, 409, 423, 429].includes(error.status)) throw error;
-      offset = undefined;
-      await pause(2000);
+
+      // A network error has no status, so it is retried.
+      const isPermanent = error.status < 500 && !RETRYABLE_STATUSES.includes(error.status);
+      if (isPermanent) throw error;
     }
+    await pause(RETRY_DELAY_MS);
   }
 }
 
-function progress({ id, state, error, upload, steps }) {
-  const step = steps?.at(-1);
-  if (state === "failed") return [error];
-  if (state === "uploading")
-    return [
-      sending.has(id) ? "Uploading" : "Paused. Choose the file again to continue.",
-      (100 * upload.offset) / upload.length,
-    ];
-  return step ? [STEPS[step.step], step.percent] : ["Waiting for its turn", 0];
+// Returns how many bytes of an upload the server has.
+async function fetchOffset(path) {
+  const responseHeaders = await sendTusRequest("HEAD", path);
+  return Number(responseHeaders.get("upload-offset"));
 }
 
-function unfinishedItem(entry) {
-  const [text, percent] = progress(entry);
-  const hasFailed = entry.state === "failed";
-  const button = (name, method, path) =>
-    element(
-      "button",
-      { onclick: action(() => fetchJson(path, { method }).then(showUnfinished)) },
-      name,
-    );
-  return element(
-    "li",
-    { className: "card" },
-    element("strong", {}, entry.title),
-    hasFailed
-      ? element("p", { className: "error" }, text)
-      : element("progress", { max: 100, value: percent }),
-    element(
-      "div",
-      { className: "row" },
-      element("small", { className: "grow" }, hasFailed ? "" : text),
-      entry.can_retry ? button("Try again", "POST", `/videos/${entry.id}/retry`) : "",
-      button(hasFailed ? "Delete" : "Cancel", "DELETE", `/videos/${entry.id}`),
-    ),
+// Sends the chunk that starts at `offset`, and returns the server's new offset.
+async function sendChunk(path, file, offset) {
+  // Read the chunk before sending it. Reading fails if the file was moved or changed, and during a
+  // request, that would look like a network error. The status 400 tells `sendFile` not to retry.
+  const chunk = file.slice(offset, offset + CHUNK_BYTES);
+  const body = await chunk.arrayBuffer().catch((error) => {
+    throw { message: error.message, status: 400 };
+  });
+
+  const headers = { "upload-offset": offset, "content-type": "application/offset+octet-stream" };
+  const responseHeaders = await sendTusRequest("PATCH", path, { headers, body });
+  return Number(responseHeaders.get("upload-offset"));
+}
+
+// Loads and shows the unfinished videos. This repeats every second while one of them is in
+// progress, or while the request fails.
+async function refreshUnfinished() {
+  const loadedVideos = await fetchUnfinished("/unfinished").catch(() => null);
+  const previousVideos = unfinishedVideos;
+  unfinishedVideos = loadedVideos ?? previousVideos;
+  showUnfinished();
+
+  // A video that has left this list may have been published, so reload the main list.
+  const isGone = ({ id }) => !unfinishedVideos.some((video) => video.id === id);
+  if (previousVideos.some(isGone)) showVideos().catch(showError);
+
+  // Check whether ffmpeg has been installed in the meantime.
+  if (serverStatus.needs_ffmpeg) {
+    Object.assign(serverStatus, await fetchJson("/status").catch(() => ({})));
+  }
+  $("needs-ffmpeg").hidden = !serverStatus.needs_ffmpeg;
+
+  clearTimeout(pollTimer);
+  if (!loadedVideos || unfinishedVideos.some(isInProgress)) {
+    pollTimer = setTimeout(refreshUnfinished, POLL_INTERVAL_MS);
+  }
+}
+
+function isInProgress({ id, state }) {
+  if (state === "uploading") return activeUploads.has(id);
+  return state !== "failed";
+}
+
+function showUnfinished() {
+  const rows = unfinishedVideos.map((video) => withKey(video.id, renderUnfinishedRow(video)));
+
+  // Leave an unchanged list alone, because replacing a button in the middle of a click loses it.
+  const html = rows.map((row) => row.outerHTML).join("");
+  if (html !== $("unfinished").innerHTML) replaceRows($("unfinished"), rows);
+}
+
+function renderUnfinishedRow(video) {
+  const hasFailed = video.state === "failed";
+  const progress = hasFailed ? null : describeProgress(video);
+  const path = `/videos/${video.id}`;
+
+  const status = hasFailed
+    ? element("p", { className: "error" }, video.error)
+    : element("progress", { max: 100, value: progress.percent });
+  const footer = element(
+    "div",
+    { className: "row" },
+    element("small", { className: "grow" }, hasFailed ? "" : progress.text),
+    video.can_retry ? renderRequestButton("Try again", "POST", `${path}/retry`) : "",
+    renderRequestButton(hasFailed ? "Delete" : "Cancel", "DELETE", path),
   );
+  return element("li", { className: "card" }, element("strong", {}, video.title), status, footer);
 }
 
-// Looks again each second, but only while something is on its way.
-async function showUnfinished() {
-  const answer = await fetchUnfinished("/unfinished").catch(() => {});
-  const before = unfinished;
-  unfinished = answer ?? before;
-  const items = unfinished.map((entry) => withKey(entry.id, unfinishedItem(entry)));
-  if (items.map((item) => item.outerHTML).join("") !== $("unfinished").innerHTML)
-    replaceRows($("unfinished"), items);
-  if (before.some(({ id }) => !unfinished.some((entry) => entry.id === id)))
-    showVideos().catch(explain);
-  if (status.needs_ffmpeg) Object.assign(status, await fetchJson("/status").catch(() => ({})));
-  $("needs-ffmpeg").hidden = !status.needs_ffmpeg;
-  clearTimeout(nextLook);
-  const isMoving = ({ id, state }) =>
-    state === "uploading" ? sending.has(id) : state !== "failed";
-  if (!answer || unfinished.some(isMoving)) nextLook = setTimeout(showUnfinished, 1000);
+function describeProgress({ id, state, upload, steps }) {
+  if (state === "uploading") {
+    const text = activeUploads.has(id) ? "Uploading" : "Paused. Choose the file again to continue.";
+    return { text, percent: (100 * upload.offset) / upload.length };
+  }
+
+  const currentStep = steps?.at(-1);
+  if (!currentStep) return { text: "Waiting for its turn", percent: 0 };
+  return { text: STEP_LABELS[currentStep.step], percent: currentStep.percent };
 }
 
-$("needs-ffmpeg").hidden = !status.needs_ffmpeg;
-$("file").onchange = action(async () => {
+function renderRequestButton(text, method, path) {
+  const onclick = requireSignIn(async () => {
+    await fetchJson(path, { method });
+    await refreshUnfinished();
+  });
+  return element("button", { onclick }, text);
+}
+
+$("needs-ffmpeg").hidden = !serverStatus.needs_ffmpeg;
+$("file").onchange = requireSignIn(async () => {
   const files = [...$("file").files];
   $("file").value = "";
-  for (const file of files) await startUpload(file).catch(explain);
+  for (const file of files) await startUpload(file).catch(showError);
 });
-addEventListener("beforeunload", (event) => sending.size > 0 && event.preventDefault());
+
+// Ask for confirmation before the user leaves the page during an upload.
+addEventListener("beforeunload", (event) => {
+  if (activeUploads.size > 0) event.preventDefault();
+});

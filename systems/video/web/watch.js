@@ -1,121 +1,187 @@
-// The open video, with everything below it.
-let video;
-const [fetchVideo, fetchComments] = [inOrder(), inOrder()];
-const drafts = new Drafts($("comment").elements.text, "comments");
-const draftContext = (user) => `${video.id} ${user?.name ?? ""}`;
+// Shows the opened video with its details, its comments, and the slider for the bandwidth.
+//
+// Defines `openedVideo`, `openVideo`, `refreshVideoDetails`, `showComments`, and `adoptGuestDraft`.
+// Uses the globals of `common.js`, `player.js`, and `shared.js`.
 
-// A guest who writes a comment has to sign in before it is sent.
+const SECONDS_PER_THUMBNAIL = 10;
+const COMMENTS_PAGE_SIZE = 50;
+
+const fetchVideo = createOrderedFetch();
+const fetchComments = createOrderedFetch();
+const drafts = new Drafts($("comment").elements.text, "comments");
+
+let openedVideo;
+
+// Plays a video. If there is no id, or the video has no files to play, this hides the player.
+async function openVideo(id) {
+  const video = id ? await fetchVideo(`/videos/${encodeURIComponent(id)}`).catch(showError) : null;
+  openedVideo = video?.files ? video : undefined;
+
+  $("watch").hidden = !openedVideo;
+  if (!openedVideo) {
+    play(undefined);
+    return;
+  }
+
+  drafts.open(draftContext(me));
+  showLanguages(video.media.audio);
+  play(video);
+  showThumbnails(video);
+  showStreamLinks(video);
+  showVideoDetails();
+  await showComments();
+}
+
+function showLanguages(codes) {
+  const options = codes.map((code, index) =>
+    element("option", { value: index }, languageName(code)),
+  );
+  $("language").replaceChildren(...options);
+  $("language").hidden = !supportsHls || codes.length < 2;
+}
+
+function showThumbnails({ files, media }) {
+  // The thumbnails are for seeking, so a single one would be useless.
+  const length = media.thumbnails > 1 ? media.thumbnails : 0;
+  const buttons = Array.from({ length }, (_, index) => renderThumbnail(files, index));
+  $("thumbnails").replaceChildren(...buttons);
+}
+
+function renderThumbnail(filesUrl, index) {
+  const seconds = SECONDS_PER_THUMBNAIL * index;
+  const seek = () => {
+    player.currentTime = seconds;
+  };
+
+  const image = element("img", {
+    loading: "lazy",
+    src: `${filesUrl}thumbnail-${index}.jpg`,
+    alt: `Go to ${formatDuration(seconds)}`,
+  });
+  return element("button", { onclick: seek }, image);
+}
+
+function showStreamLinks({ hls, dash, mp4 }) {
+  const introduction = supportsHls
+    ? "For other players:"
+    : "This browser has no HLS, so it plays only the smallest rendition. For other players:";
+
+  $("addresses").replaceChildren(introduction);
+  for (const [format, href] of Object.entries({ HLS: hls, DASH: dash, MP4: mp4 })) {
+    $("addresses").append(" ", element("a", { href }, format));
+  }
+}
+
+function showVideoDetails() {
+  const { title, owner, media, likes, liked, subscribed } = openedVideo;
+  $("title").textContent = title;
+  $("owner").textContent = `${owner} · ${formatDuration(media.seconds)}`;
+
+  $("like").textContent = `Like · ${likes}`;
+  $("like").ariaPressed = liked;
+  $("subscribe").textContent = subscribed ? "Subscribed" : "Subscribe";
+  $("subscribe").ariaPressed = subscribed;
+
+  const isOwnVideo = owner === me?.name;
+  $("subscribe").hidden = isOwnVideo;
+  $("delete").hidden = !isOwnVideo;
+}
+
+async function refreshVideoDetails() {
+  const video = await fetchVideo(`/videos/${openedVideo.id}`);
+
+  // Ignore the response if the user has opened another video in the meantime.
+  if (video.id === openedVideo?.id) openedVideo = video;
+  showVideoDetails();
+}
+
+// Turns a like or a subscription off if it is on, and on otherwise.
+async function toggle(path, isOn) {
+  await fetchJson(path, { method: isOn ? "DELETE" : "PUT" });
+  await refreshVideoDetails();
+}
+
+async function deleteVideo() {
+  if (!confirm(`Delete “${openedVideo.title}” with its comments?`)) return;
+
+  await fetchJson(`/videos/${openedVideo.id}`, { method: "DELETE" });
+  location.assign("/");
+}
+
+// Shows the newest comments. With `before`, the number of the last comment so far, this appends
+// older ones instead.
+async function showComments(before) {
+  const path = `/videos/${openedVideo.id}/comments`;
+  const comments = await fetchComments(before ? `${path}?before=${before}` : path);
+
+  const rows = comments.map((comment) => renderComment(comment, path));
+  if (before) $("comments").append(...rows);
+  else $("comments").replaceChildren(...rows);
+
+  $("older-comments").hidden = comments.length < COMMENTS_PAGE_SIZE;
+  $("older-comments").onclick = () => showComments(comments.at(-1).number);
+}
+
+function renderComment({ number, author, text }, commentsPath) {
+  const paragraph = element("p", { className: "grow" }, element("b", {}, author), text);
+  const row = element("li", {}, paragraph);
+
+  const canRemove = [author, openedVideo.owner].includes(me?.name);
+  if (canRemove) {
+    const onclick = requireSignIn(async () => {
+      await fetchJson(`${commentsPath}/${number}`, { method: "DELETE" });
+      row.remove();
+    });
+    row.append(element("button", { onclick }, "Remove"));
+  }
+  return row;
+}
+
+async function postComment() {
+  const context = draftContext(me);
+  const body = JSON.stringify({ text: drafts.get(context) });
+  await fetchJson(`/videos/${openedVideo.id}/comments`, { method: "POST", body });
+
+  drafts.set(context, "");
+  await showComments();
+}
+
+// There is one draft for each video and user. For a guest, `user` is missing.
+function draftContext(user) {
+  return `${openedVideo.id} ${user?.name ?? ""}`;
+}
+
+// A guest can type a comment, but has to sign in to send it. This moves the guest's draft to the
+// user who has just signed in, so that the text is not lost.
 function adoptGuestDraft() {
   const text = drafts.get(draftContext(null));
   drafts.set(draftContext(null), "");
+
   drafts.open(draftContext(me));
   if (text) drafts.set(draftContext(me), text);
 }
 
-async function watch(id) {
-  video = id && (await fetchVideo(`/videos/${encodeURIComponent(id)}`).catch(explain));
-  if (!video?.files) video = undefined;
-  $("watch").hidden = !video;
-  if (!video) return play();
-  drafts.open(draftContext(me));
-  const { files, media, hls, dash, mp4 } = video;
-  $("language").replaceChildren(
-    ...media.audio.map((code, value) => element("option", { value }, languageName(code))),
-  );
-  $("language").hidden = !playsHls || media.audio.length < 2;
-  play(video);
-  const thumbnail = (_, number) =>
-    element(
-      "button",
-      { onclick: () => (player.currentTime = 10 * number) },
-      element("img", {
-        loading: "lazy",
-        src: `${files}thumbnail-${number}.jpg`,
-        alt: `Go to ${time(10 * number)}`,
-      }),
-    );
-  $("thumbnails").replaceChildren(
-    ...Array.from({ length: media.thumbnails > 1 ? media.thumbnails : 0 }, thumbnail),
-  );
-  const links = Object.entries({ HLS: hls, DASH: dash, MP4: mp4 }).flatMap(([name, href]) => [
-    " ",
-    element("a", { href }, name),
-  ]);
-  $("addresses").replaceChildren(
-    playsHls
-      ? "For other players:"
-      : "This browser has no HLS, so it plays only the smallest rendition. For other players:",
-    ...links,
-  );
-  showAbout();
-  await showComments();
+function showBandwidthLimit() {
+  const bandwidth = selectedBandwidth();
+  const label = bandwidth ? formatBitrate(bandwidth) : "no limit";
+  $("bandwidth").ariaValueText = label;
+  $("limit").value = label;
 }
 
-function showAbout() {
-  const isMine = video.owner === me?.name;
-  $("title").textContent = video.title;
-  $("owner").textContent = `${video.owner} · ${time(video.media.seconds)}`;
-  Object.assign($("like"), { textContent: `Like · ${video.likes}`, ariaPressed: video.liked });
-  Object.assign($("subscribe"), {
-    textContent: video.subscribed ? "Subscribed" : "Subscribe",
-    ariaPressed: video.subscribed,
-    hidden: isMine,
-  });
-  $("delete").hidden = !isMine;
-}
+$("like").onclick = requireSignIn(() =>
+  toggle(`/videos/${openedVideo.id}/like`, openedVideo.liked),
+);
+$("subscribe").onclick = requireSignIn(() =>
+  toggle(`/subscriptions/${openedVideo.owner}`, openedVideo.subscribed),
+);
+$("comment").onsubmit = requireSignIn(postComment);
+$("delete").onclick = requireSignIn(deleteVideo);
 
-async function refreshAbout() {
-  const fresh = await fetchVideo(`/videos/${video.id}`);
-  if (fresh.id === video?.id) video = fresh;
-  showAbout();
-}
+// The slider has one position for each bandwidth, and starts at an extra one that means no limit.
+$("bandwidth").max = serverStatus.bandwidths.length;
+$("bandwidth").value = serverStatus.bandwidths.length;
+showBandwidthLimit();
 
-async function showComments(before) {
-  const path = `/videos/${video.id}/comments`;
-  const comments = await fetchComments(before ? `${path}?before=${before}` : path);
-  const items = comments.map(({ number, author, text }) => {
-    const onclick = action(() =>
-      fetchJson(`${path}/${number}`, { method: "DELETE" }).then(() => item.remove()),
-    );
-    const item = element(
-      "li",
-      {},
-      element("p", { className: "grow" }, element("b", {}, author), text),
-    );
-    if ([author, video.owner].includes(me?.name))
-      item.append(element("button", { onclick }, "Remove"));
-    return item;
-  });
-  $("comments")[before ? "append" : "replaceChildren"](...items);
-  Object.assign($("older-comments"), {
-    hidden: comments.length < 50,
-    onclick: () => showComments(comments.at(-1).number),
-  });
-}
-
-const toggle = (path, isOn) =>
-  fetchJson(path, { method: isOn ? "DELETE" : "PUT" }).then(refreshAbout);
-$("like").onclick = action(() => toggle(`/videos/${video.id}/like`, video.liked));
-$("subscribe").onclick = action(() => toggle(`/subscriptions/${video.owner}`, video.subscribed));
-$("comment").onsubmit = action(async () => {
-  const context = draftContext(me);
-  await fetchJson(`/videos/${video.id}/comments`, {
-    method: "POST",
-    body: JSON.stringify({ text: drafts.get(context) }),
-  });
-  drafts.set(context, "");
-  await showComments();
-});
-$("delete").onclick = action(async () => {
-  if (!confirm(`Delete “${video.title}” with its comments?`)) return;
-  await fetchJson(`/videos/${video.id}`, { method: "DELETE" });
-  location.assign("/");
-});
-
-// The position after the last bandwidth means no limit.
-Object.assign($("bandwidth"), { max: status.bandwidths.length, value: status.bandwidths.length });
-$("bandwidth").oninput = () =>
-  ($("limit").value = $("bandwidth").ariaValueText =
-    chosenKbit() ? speed(chosenKbit()) : "no limit");
-$("bandwidth").oninput();
-$("bandwidth").onchange = $("language").onchange = () => replacePlayer(video);
+$("bandwidth").oninput = showBandwidthLimit;
+$("bandwidth").onchange = () => replacePlayer(openedVideo);
+$("language").onchange = () => replacePlayer(openedVideo);
