@@ -58,7 +58,10 @@ assert.equal(await page.getByLabel("Comment").inputValue(), "");
 
 await page.setViewportSize({ width: 360, height: 740 });
 assert.ok(await page.evaluate(() => document.documentElement.scrollWidth <= innerWidth));
-await page.getByLabel("Search titles").fill("pict");
+
+// Type with real keystrokes, because `fill` would not notice a handler that cancels them.
+await page.getByLabel("Search titles").pressSequentially("pict");
+assert.equal(await page.getByLabel("Search titles").inputValue(), "pict");
 await page.getByRole("link", { name: "My cat" }).waitFor({ state: "detached" });
 await page.getByRole("link", { name: "Test picture" }).waitFor();
 

@@ -64,9 +64,10 @@ async function openVideoFromUrl() {
 
 $("search").oninput = () => showVideos().catch(showError);
 // On a phone, the results are below the open video, so Enter scrolls to them.
-$("search").onkeydown = ({ key }) =>
-  key === "Enter" &&
+$("search").onkeydown = ({ key }) => {
+  if (key !== "Enter") return;
   document.querySelector("aside").scrollIntoView({ behavior: "smooth", block: "nearest" });
+};
 
 for (const button of $("lists").children) {
   button.onclick = () => {
