@@ -26,7 +26,8 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
 
     let server = start_unreliable_server().await?;
     for user in 1..=3 {
-        // In a server, pass on the deadline that the `TimeoutLayer` has given to the request.
+        // If this code ran inside a server, it would pass on the deadline that `TimeoutLayer` has
+        // given to the incoming request.
         let deadline = Deadline::within(Duration::from_secs(3));
         let request = client.get(format!("{server}/users/{user}")).with_extension(deadline);
         println!("{}", request.send().await?.error_for_status()?.text().await?);

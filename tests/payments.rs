@@ -1,4 +1,4 @@
-//! Tests the guide's payment program, including with two processes of which one is killed.
+//! Tests the guide's payment program. One test runs two processes, and kills one of them.
 #![cfg(unix)]
 
 use std::collections::HashMap;
@@ -100,8 +100,9 @@ async fn each_payment_happens_once_although_a_process_is_killed() {
         let client = reqwest::Client::builder().timeout(Duration::from_secs(30)).build().unwrap();
         let mut answers = Vec::new();
         for key in (connection..1000).step_by(20).map(|request| request / 10) {
-            // Always send key 80 to the victim first. The victim is only killed once it runs
-            // payment number 40 or later, and it might otherwise lose the race for all of those.
+            // Always send key 80 to the `victim` process first. That process is only killed once it
+            // handles payment number 40 or later, and the survivor might otherwise handle all of
+            // those payments.
             let first = if key == 80 { 0 } else { connection % 2 };
             answers.push((key, pay(&client, &urls, first, key).await));
         }
@@ -121,7 +122,7 @@ async fn each_payment_happens_once_although_a_process_is_killed() {
 }
 
 #[tokio::test]
-async fn the_handler_recognizes_a_key_and_its_amount_after_the_layer_has_forgotten_them() {
+async fn the_handler_prevents_a_double_payment_after_the_idempotency_record_is_deleted() {
     let directory = tempfile::tempdir().unwrap();
     let Some((_server, redis)) = start_redis(directory.path()) else { return };
     let mut database = redis::Client::open(&*redis).unwrap();
@@ -141,13 +142,14 @@ async fn the_handler_recognizes_a_key_and_its_amount_after_the_layer_has_forgott
 }
 
 #[tokio::test]
-async fn a_stranger_is_refused_before_the_idempotency_layer() {
+async fn a_wrong_token_is_refused_before_the_idempotency_layer() {
     let directory = tempfile::tempdir().unwrap();
     let Some((_server, redis)) = start_redis(directory.path()) else { return };
     let (_process, url, _output) = start(&redis);
     let client = reqwest::Client::builder().timeout(Duration::from_secs(30)).build().unwrap();
 
-    // The stranger repeats the owner's request, and must not get the stored response.
+    // The request with the wrong token repeats the first request, but must not get the stored
+    // response.
     for (token, status) in [("secret", 200), ("guess", 401)] {
         let request = client.post(&url).bearer_auth(token).header("idempotency-key", 1);
         assert_eq!(request.body("500").send().await.unwrap().status(), status);
@@ -162,7 +164,7 @@ async fn a_stranger_is_refused_before_the_idempotency_layer() {
 }
 
 #[test]
-fn the_guide_shows_this_program() {
+fn the_guide_quotes_the_payments_example_exactly() {
     let (_, program) = include_str!("../examples/payments.rs").split_once("\n\n").unwrap();
     assert!(include_str!("../src/guide/payments.md").contains(&program.replace("pub(crate) ", "")));
 }

@@ -69,7 +69,8 @@ impl Drop for Server {
     }
 }
 
-/// Reads the name through `node`. If that reaches the database, the query returns `row`.
+/// Reads the name of user 7 through `node`. If both cache levels miss, the simulated database query
+/// returns `row`.
 async fn read(node: &Names, row: &str) -> String {
     node.get(7, async { Ok(row.to_owned()) }).await.unwrap()
 }
@@ -80,7 +81,7 @@ async fn deliver_removals(from: &Names, to: &Names) {
 }
 
 #[tokio::test]
-async fn nodes_share_a_value_until_one_of_them_invalidates_it() {
+async fn nodes_share_a_cached_value_until_an_invalidation() {
     let Some(server) = Server::start() else { return };
     let one = server.node().await;
     let other = server.node().await;
@@ -97,7 +98,7 @@ async fn nodes_share_a_value_until_one_of_them_invalidates_it() {
 }
 
 #[tokio::test]
-async fn without_redis_reads_work_and_an_invalidation_reports_its_failure() {
+async fn while_redis_is_down_reads_work_and_invalidations_return_an_error() {
     let Some(server) = Server::start() else { return };
     let node = server.node().await;
     drop(server);
@@ -109,7 +110,7 @@ async fn without_redis_reads_work_and_an_invalidation_reports_its_failure() {
 }
 
 #[tokio::test]
-async fn a_read_during_an_invalidation_keeps_the_old_value_unless_redis_comes_first() {
+async fn a_read_during_an_invalidation_caches_the_old_value_unless_redis_is_cleared_first() {
     for (is_redis_first, expected) in [(true, "Grace"), (false, "Ada")] {
         let Some(server) = Server::start() else { return };
         let mut reader = server.node().await;
@@ -142,7 +143,7 @@ async fn a_read_during_an_invalidation_keeps_the_old_value_unless_redis_comes_fi
 }
 
 #[test]
-fn the_last_removal_of_a_process_is_lost_unless_it_flushes_before_it_exits() {
+fn an_invalidation_just_before_exit_is_lost_unless_the_process_flushes() {
     // Each runtime stands in for one process. Dropping it ends its tasks, just as exiting would.
     let new_process = || Builder::new_current_thread().enable_all().build().unwrap();
 
@@ -181,7 +182,7 @@ async fn a_query_that_overlaps_a_change_leaves_the_old_value_in_redis() {
 }
 
 #[test]
-fn the_guide_shows_this_program() {
+fn the_guide_quotes_the_two_level_cache_example_exactly() {
     let (_, program) = include_str!("../examples/two_level_cache.rs").split_once("\n\n").unwrap();
     assert!(include_str!("../src/guide/database.md").contains(&program.replace("pub(crate) ", "")));
 }

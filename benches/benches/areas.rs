@@ -1,4 +1,4 @@
-//! Runs the timed cases of every area under criterion, with one thread.
+//! Runs the timed cases of every benchmark area in `AREAS` under criterion, with one thread.
 
 use core::time::Duration;
 use std::time::Instant;

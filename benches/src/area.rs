@@ -30,7 +30,7 @@ pub struct Area {
     pub cases: fn(&Inputs) -> Vec<Case>,
 }
 
-/// All areas, in the order of the table.
+/// All areas, in the order in which the results list them.
 #[rustfmt::skip]
 pub const AREAS: &[Area] = &[
     tasks::AREA,

@@ -1,17 +1,19 @@
-//! The goals, which are set before the measurement and never adjusted to a result.
+//! The performance goals for the benchmarks. They are set before measuring, and are never adjusted
+//! to fit a result.
 
 use crate::harness::row::{Row, Unit};
 
-/// A goal for a row. Rates must be at least as high as it says, and other figures at most as high.
+/// A goal for a benchmark row. For a rate, the goal is a minimum, and for any other figure, it is a
+/// maximum.
 #[derive(Clone, Copy, Debug)]
 enum Bar {
-    /// A figure in the unit of the row.
+    /// A fixed limit, in the row's unit.
     Figure(f64),
-    /// A multiple of the best peer's figure.
+    /// A multiple of the best result among the crates that we compare with (the peers).
     Times(f64),
-    /// At most 1.5 times the best peer's time, or this many nanoseconds more than it, whichever is
-    /// larger. No service would notice a smaller difference, and a larger one points to the wrong
-    /// data structure.
+    /// At most 1.5 times the best peer's time, or the peer's time plus this many nanoseconds,
+    /// whichever is larger. No service would notice a smaller difference, and a larger one suggests
+    /// that we use the wrong data structure.
     Near(f64),
     /// The row is only informative, for example because no peer does the same work.
     NoGoal,
@@ -46,11 +48,12 @@ const GOALS: &[(&str, &str, Bar)] = &[
     ("breaker", "open, against failsafe",       Times(0.5)),
     ("breaker", "bulkhead, acquire and release", Times(0.75)),
     ("breaker", "bulkhead, acquire and release, 2 threads", Times(1.0)),
-    // These rows have no goal, because their peer does less. It has fixed shares, and never forgets
-    // a key.
+    // These rows have no goal, because the implementation that they compare with does less: it
+    // gives each key a fixed share, and never forgets a key.
     ("breaker", "bulkhead, 1000 keys*",         NoGoal),
     ("tower", "bulkhead, against the same yield", Times(1.1)),
-    // These rows have no goal, because they only show what the yield costs.
+    // These rows have no goal, because they only show what it costs that `BulkheadLayer` yields
+    // once to the runtime.
     ("tower", "bulkhead, against no yield",     NoGoal),
     ("tower", "bulkhead, the yield in a runtime", NoGoal),
 
@@ -72,13 +75,14 @@ const GOALS: &[(&str, &str, Bar)] = &[
     ("cache", "misses on traces of services",   Figure(34.0)),
 ];
 
-/// Finds the goal for a row, and records it in the row together with whether it is met.
+/// Finds the goal for a row, and stores in the row both the goal and whether it is met. Does
+/// nothing if the row has no goal.
 pub fn judge(row: &mut Row) {
     let goal = GOALS.iter().find(|(area, name, _)| *area == row.area && matches(name, &row.case));
     let bar = match (goal, row.unit) {
         (Some(&(.., bar)), _) => bar,
-        // Four million operations per second is enough, because 64 cores serve at most 3.8 million
-        // of the cheapest HTTP requests per second.
+        // Four million operations per second is enough, because even with the cheapest HTTP
+        // requests, 64 cores serve at most 3.8 million requests per second.
         (None, Unit::MegaOperationsPerSecond) => Figure(4.0),
         (None, Unit::NanosPerOperation) if !row.all.is_empty() => {
             Near(if row.area == "tower" { 60.0 } else { 25.0 })
@@ -125,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn every_goal_is_about_a_row_that_exists() {
+    fn every_goal_matches_an_existing_benchmark_row() {
         let inputs = Inputs { traces: Some("never read".into()), ..Inputs::TINY };
         for area in AREAS {
             let names = row_names(&(area.cases)(&inputs));
@@ -140,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn a_star_stands_for_any_text() {
+    fn an_asterisk_in_a_row_pattern_matches_any_text() {
         assert!(matches("map *hasher", "map u64, std hasher"));
         assert!(matches("hit*", "hit"));
         assert!(!matches("map *hasher", "map u64, std hasher, 2 threads"));
@@ -148,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn a_call_may_be_a_little_slower_than_the_peer_but_a_task_may_not() {
+    fn default_goals_allow_being_slightly_slower_than_the_peer_except_in_the_tasks_area() {
         for (area, peer, most) in [
             ("cache", 10.0, 35.0),
             ("tower", 10.0, 70.0),
@@ -161,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn a_rate_that_is_too_low_or_missing_misses_its_bar() {
+    fn a_rate_that_is_too_low_or_nan_misses_its_goal() {
         let gateway =
             |ours| is_met("tasks", "gateway and nginx", Unit::RequestsPerCpuSecond, ours, 100.0);
         assert_eq!([81.0, 79.0, f64::NAN].map(gateway), [true, false, false]);

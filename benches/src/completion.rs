@@ -1,4 +1,5 @@
-//! Strings and peers for the area `trie` and the program `complete`.
+//! The test strings and the competing libraries for the `trie` benchmarks and the `complete`
+//! program.
 
 pub mod data;
 pub mod latency;

@@ -86,7 +86,7 @@ impl Trace {
         paths.filter_map(|path| Self::read(&path).ok()).collect()
     }
 
-    /// Returns the capacities for 1%, 5%, and 10% of the keys.
+    /// Returns the cache capacities that hold 1%, 5%, and 10% of the trace's distinct keys.
     pub fn capacities(&self) -> [u64; 3] {
         [100, 20, 10].map(|share| (self.unique / share).max(1))
     }
@@ -98,10 +98,11 @@ impl Trace {
         hits as f64 * 100.0 / self.keys.len() as f64
     }
 
-    /// Returns the best possible share of hits in percent.
+    /// Returns the highest hit ratio, in percent, that any cache with this capacity could reach.
     ///
     /// Source: Belady, "A study of replacement algorithms for a virtual-storage computer", 1966.
-    /// The cache knows the future and may refuse to keep a key. Complexity: O(n log n).
+    /// The simulated cache knows all future requests, and may refuse to keep a key. Complexity: O(n
+    /// log n).
     pub fn best_hit_ratio(&self, capacity: u64) -> f64 {
         let never = self.keys.len();
         let mut next = vec![never; never];
@@ -176,8 +177,8 @@ fn moka(policy: EvictionPolicy, capacity: u64) -> Request {
         if !hit {
             cache.insert(key, ());
         }
-        // Run moka's maintenance now. Otherwise, the cache's content would depend on when moka
-        // chooses to run it.
+        // Run moka's pending maintenance tasks now. Otherwise, the cache's content would depend on
+        // when moka chooses to run them.
         cache.run_pending_tasks();
         hit
     })
@@ -252,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn the_best_hit_ratio_is_that_of_an_exhaustive_search() {
+    fn best_hit_ratio_agrees_with_an_exhaustive_search() {
         for round in 0..200_u64 {
             let keys: Vec<u64> = (0..12).map(|at| mix(round * 12 + at) % 5).collect();
             for capacity in 1..4 {
@@ -264,7 +265,7 @@ mod tests {
     }
 
     #[test]
-    fn all_formats_contain_the_same_requests() {
+    fn binary_and_text_trace_files_yield_the_same_requests() {
         let numbers: Vec<u8> = [7_u64, 9, 7].iter().flat_map(|key| key.to_le_bytes()).collect();
         let read = |name: &str, bytes: &[u8]| {
             let path = std::env::temp_dir().join(format!("voussoir-{}-{name}", std::process::id()));

@@ -12,7 +12,7 @@ pub const ORDER: usize = 1 << 20;
 
 const SEED: u64 = 0x0076_6f75_7373_6f69;
 
-/// The sizes and files that the areas use.
+/// The sizes and input files that the benchmarks use.
 #[derive(Clone, Debug)]
 pub struct Inputs {
     /// The number of entries in large maps.
@@ -28,7 +28,7 @@ pub struct Inputs {
 }
 
 impl Inputs {
-    /// 100,000 and 10,000 entries.
+    /// The sizes for real measurements: 100,000 entries in large maps, and 10,000 in small ones.
     pub const FULL: Self =
         Self { large: 100_000, small: 10_000, quick: false, traces: None, queries: None };
 
@@ -41,8 +41,9 @@ impl Inputs {
 #[derive(Clone, Debug)]
 pub struct Requests<K> {
     keys: Arc<[K]>,
-    /// For each request, its own copy of the key. A real service has just received the key, so
-    /// fetching it from memory must not take longer than the operation that we measure.
+    /// The key of each request, copied so that the keys can be read in order. A real service has
+    /// just received its key, so fetching a key from memory must not take longer than the operation
+    /// that we measure.
     requests: Arc<[K]>,
 }
 
@@ -64,7 +65,7 @@ impl<K: Clone + Send + Sync + 'static> Requests<K> {
         Self { requests: ranks.map(|rank| keys[places[rank]].clone()).collect(), keys }
     }
 
-    /// Returns each key once.
+    /// Returns the distinct keys.
     pub fn keys(&self) -> &Arc<[K]> {
         &self.keys
     }
@@ -80,8 +81,8 @@ impl<K: Clone + Send + Sync + 'static> Requests<K> {
     }
 }
 
-/// Returns random ranks below `count`. Rank `r`, counted from 1, has a probability in proportion to
-/// `1 / r^exponent` (Zipf's law).
+/// Returns random ranks from 0 to `count - 1`. The probability of rank `r` is proportional to
+/// `1 / (r + 1)^exponent` (Zipf's law).
 pub fn zipf_ranks(count: usize, exponent: f64) -> impl Iterator<Item = usize> {
     let mut random = SplitMix::new(SEED + 3);
     let mut total = 0.0;
@@ -109,8 +110,8 @@ pub fn strings(count: usize) -> Arc<[String]> {
     numbers(count).iter().map(|number| format!("client:{number:016x}")).collect()
 }
 
-/// The generator of Steele, Lea, and Flood, "Fast splittable pseudorandom number generators"
-/// (2014). It returns every number once before it repeats.
+/// The SplitMix random generator, from Steele, Lea, and Flood, "Fast splittable pseudorandom number
+/// generators" (2014). It returns every `u64` once before it repeats.
 #[derive(Clone, Debug)]
 pub struct SplitMix(u64);
 
@@ -176,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_differ() {
+    fn number_keys_are_distinct_and_string_keys_have_23_bytes() {
         let mut keys = numbers(10_000).to_vec();
         keys.sort_unstable();
         keys.dedup();

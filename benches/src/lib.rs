@@ -2,7 +2,8 @@
 //!
 //! * [`area`]: the cases, with one file for each crate
 //! * [`bars`]: the goals
-//! * [`completion`]: strings and peers for the area `trie` and the program `complete`
+//! * [`completion`]: test strings and competing crates, for the `trie` cases and the `complete`
+//!   program
 //! * [`harness`]: measures cases and reports the results
 //! * [`hit_ratio`]: replays recorded requests against caches
 //! * [`inputs`]: keys and the order in which they are requested

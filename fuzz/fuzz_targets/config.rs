@@ -20,8 +20,8 @@ fn call(config: &PolicyBuilder) {
     let clock = ManualClock::new();
     let Ok(mut policy) = config.clone().clock(&clock).build() else { return };
     if *config == config.clone().wait_for_breaker() {
-        // Limit the wait to an hour. A call that waits for the breaker checks it every second, and
-        // the breaker could stay open for years.
+        // Limit the wait to an hour. A call that waits for the breaker polls it every second, and
+        // the breaker could stay open for years, which would stall the fuzzer.
         policy = policy.until(Deadline::on_clock(&clock, Duration::from_secs(3600)));
     }
 

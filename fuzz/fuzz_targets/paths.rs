@@ -1,8 +1,8 @@
 #![no_main]
 
-//! Fuzzes the path handling of the proxies in `systems/`. No pattern or path causes a panic, and a
-//! parse error names a column within the text. A valid pattern matches its own text, and survives a
-//! round trip through `Display`.
+//! Fuzzes the path handling of the proxies in `systems/`. No pattern or path may cause a panic, and
+//! a parse error must name a column within the pattern. A valid pattern must match its own text as
+//! a path, and survive a round trip through `Display`.
 
 use common::paths::{PathPattern, readings};
 

@@ -1,6 +1,7 @@
 #![no_main]
 
-//! A search box accepts any names and queries, puts an exact name first, and returns valid spans.
+//! Checks that a search box accepts any names and queries, ranks an exact match first, and returns
+//! valid spans.
 //!
 //! The first line of the input is a query, and each further line is a name. A random query rarely
 //! matches, so we also search for each name exactly, and for the first name with its two halves

@@ -21,7 +21,8 @@ where
     }
 }
 
-/// Returns the column or word number that the error reports, which is the last word of `given`.
+/// Returns the position (a column or a word number) that the error reports. It is the number at the
+/// end of `error.given()`.
 fn column(error: &voussoir::ConfigError) -> usize {
     error.given().rsplit(' ').next().and_then(|column| column.parse().ok()).unwrap_or(0)
 }

@@ -11,8 +11,8 @@ use crate::network::{Condition, Network, get, trickle};
 use crate::service::{MS, SECOND};
 use crate::traffic::{Phase, get_root};
 
-/// Runs `misbehave` 60 times concurrently, twice a second, and asserts that the other clients'
-/// requests stay fast, and that neither the breaker nor the balancer blames the servers.
+/// Starts 60 concurrent calls of `misbehave` every 500 ms. Asserts that the other clients' requests
+/// stay fast, and that neither the breaker nor the balancer blames the servers.
 async fn assert_harmless<F>(misbehave: impl Fn(Network) -> F)
 where
     F: Future<Output: Send> + Send + 'static,
@@ -47,14 +47,14 @@ fn put(body: Body) -> Request<Body> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn clients_that_cancel_early_are_harmless() {
+async fn clients_that_cancel_early_do_not_harm_other_clients() {
     for (path, millis) in [("/", 1), ("/slow", 16), ("/stream", 100)] {
         assert_harmless(|network| timeout(millis * MS, network.time(get(path)))).await;
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn bursts_of_requests_that_fail_or_time_out_are_harmless() {
+async fn bursts_of_requests_that_fail_or_time_out_do_not_harm_other_clients() {
     for (path, per_second) in [("/bug", 100), ("/stuck", 100), ("/stuck", 1_000)] {
         let network = Network::new(3, Algorithm::LeastConnections, false);
         let bad_client = async {
@@ -74,7 +74,7 @@ async fn bursts_of_requests_that_fail_or_time_out_are_harmless() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_impatient_client_is_harmless_even_if_the_service_is_quiet() {
+async fn a_client_that_keeps_canceling_does_not_harm_others_even_at_low_traffic() {
     for per_second in [3, 5, 20] {
         let network = Network::new(3, Algorithm::LeastConnections, false);
         let bad_client = async {
@@ -95,7 +95,7 @@ async fn an_impatient_client_is_harmless_even_if_the_service_is_quiet() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn responses_that_nobody_reads_keep_the_breaker_closed() {
+async fn responses_whose_bodies_nobody_reads_still_keep_the_breaker_closed() {
     let network = Network::new(1, Algorithm::RoundRobin, false);
     let mut unread = Vec::new();
 
@@ -106,7 +106,7 @@ async fn responses_that_nobody_reads_keep_the_breaker_closed() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn short_deadlines_are_harmless() {
+async fn requests_with_short_deadlines_do_not_harm_other_clients() {
     for (path, millis) in [("/", 0), ("/", 3), ("/slow", 17)] {
         let request = || {
             Request::get(path).extension(Deadline::within(millis * MS)).body(Body::empty()).unwrap()
@@ -116,7 +116,7 @@ async fn short_deadlines_are_harmless() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn uploads_that_stall_trickle_or_break_off_are_harmless() {
+async fn uploads_that_stall_trickle_or_break_off_do_not_harm_other_clients() {
     for (pause, breaks) in [(3_600 * SECOND, false), (700 * MS, false), (MS, true)] {
         assert_harmless(|network| network.time(put(trickle(2, pause, breaks)))).await;
     }
@@ -162,8 +162,9 @@ async fn slow_uploads_cannot_block_a_half_open_breaker_for_long() {
     sleep(MS).await;
     assert_eq!(network.breaker().state(), BreakerState::HalfOpen);
 
-    // The uploads hold all probe permits, but a half-open breaker also admits every tenth request,
-    // whose success closes it. All requests after the first 12 must therefore succeed.
+    // The uploads hold all probe permits, but a half-open breaker also admits every tenth request.
+    // When that request succeeds, the breaker closes, so all requests after the first 12 must
+    // succeed.
     let times = network.load(1).await.await;
     assert!(times[12..].iter().all(|time| *time <= 15 * MS), "{times:?}");
 }

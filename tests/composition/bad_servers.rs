@@ -32,8 +32,8 @@ fn setups() -> impl Iterator<Item = (usize, usize, bool)> {
     all.into_iter().take(rounds(2, 4) as usize)
 }
 
-/// Puts one of three servers, or two of five, into this condition. Asserts that at most 1% of the
-/// requests fail, and at most 2% are slow, in the minute that starts 2 s later.
+/// Puts one of three servers, or two of five, into `condition`, waits 2 s, and then measures for a
+/// minute. Asserts that at most 1% of the requests in that minute fail, and at most 2% are slow.
 async fn assert_hardly_noticed(condition: Condition) {
     for &algorithm in Algorithm::ALL {
         for (bad, servers, hedges) in setups() {
@@ -57,29 +57,29 @@ async fn assert_hardly_noticed(condition: Condition) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn dead_and_failing_servers_are_hardly_noticed() {
+async fn clients_hardly_notice_dead_and_failing_servers() {
     assert_hardly_noticed(Dead).await;
     assert_hardly_noticed(Fails).await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn servers_that_hang_are_hardly_noticed() {
+async fn clients_hardly_notice_servers_that_hang() {
     assert_hardly_noticed(Hangs).await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn slow_servers_are_hardly_noticed() {
+async fn clients_hardly_notice_slow_servers() {
     assert_hardly_noticed(Slow(300)).await;
     assert_hardly_noticed(Slow(1_500)).await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn servers_that_refuse_are_hardly_noticed() {
+async fn clients_hardly_notice_servers_that_answer_503() {
     assert_hardly_noticed(Refuses).await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn servers_that_fail_after_the_headers_are_hardly_noticed() {
+async fn clients_hardly_notice_servers_that_fail_after_the_headers() {
     assert_hardly_noticed(BreaksBodies).await;
     assert_hardly_noticed(FailsInTrailers).await;
 }
@@ -111,7 +111,7 @@ async fn many_failures_of_one_server_at_once_do_not_open_the_breaker() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_outage_of_all_servers_opens_the_breaker_and_long_streams_close_it() {
+async fn a_total_outage_opens_the_breaker_and_an_unfinished_stream_can_close_the_breaker() {
     for condition in [Dead, Hangs, BreaksBodies, FailsInTrailers] {
         let network = Network::new(3, Algorithm::LeastConnections, false);
         network.set(3, condition);
@@ -126,7 +126,7 @@ async fn an_outage_of_all_servers_opens_the_breaker_and_long_streams_close_it() 
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_broken_body_counts_as_a_failure_and_if_it_is_long_also_as_a_success() {
+async fn the_breaker_counts_a_broken_body_as_a_failure_and_a_long_stream_also_as_a_success() {
     let network = Network::new(1, Algorithm::RoundRobin, false);
     let counts = || (network.breaker().stats().calls, network.breaker().stats().failures);
 
@@ -146,7 +146,7 @@ async fn a_broken_body_counts_as_a_failure_and_if_it_is_long_also_as_a_success()
 }
 
 #[tokio::test(start_paused = true)]
-async fn servers_that_refuse_attract_no_requests() {
+async fn servers_with_a_full_bulkhead_get_far_less_than_their_share_of_requests() {
     let full = |_| async { unreachable!("the bulkhead has no permits") };
     let refusing =
         Server::new(BulkheadLayer::new(Bulkhead::builder(0).build()).layer(server(full)));
@@ -197,8 +197,9 @@ async fn open_request_streams_do_not_hide_a_server_that_hangs() {
     let [first_minute, later] = network.failed_percent(phases, open_stream).await;
 
     println!("open request streams: {first_minute:.2}%, and then {later:.2}% failed");
-    // The only failures are the five streams that get the server ejected, and then the probes. The
-    // probes slow down to one per 10 s, which is 2% of the calls.
+    // The only failures are the five streams that get the hanging server ejected, and then the
+    // balancer's probes of that server. The probes slow down to one per 10 s, which is 2% of the
+    // calls.
     assert!(first_minute <= 5.0);
     assert!(later < 2.5);
 }
@@ -231,7 +232,7 @@ async fn a_hanging_server_is_ejected_even_if_clients_cancel_early() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_server_that_refuses_posts_is_ejected_unless_all_do() {
+async fn a_server_that_answers_posts_with_503_is_ejected_unless_all_servers_do_so() {
     for refusing in [1, 3] {
         let network = Network::new(3, Algorithm::RoundRobin, false);
         network.set(refusing, Refuses);
@@ -246,7 +247,7 @@ async fn a_server_that_refuses_posts_is_ejected_unless_all_do() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_server_that_refuses_does_not_keep_the_breaker_closed() {
+async fn a_server_that_answers_503_does_not_keep_the_breaker_closed_while_others_hang() {
     let network = Network::new(3, Algorithm::RoundRobin, false);
     network.set(3, Refuses);
     network.set(2, Hangs);

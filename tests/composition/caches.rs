@@ -21,8 +21,8 @@ use self::workload::Workload;
 /// Returns the seeds to run. Set `VOUSSOIR_SEEDS=300..600`, for example, to choose others.
 fn seeds() -> Range<u64> {
     let Ok(range) = env::var("VOUSSOIR_SEEDS") else {
-        // The short range is chosen to include seed 104, which fails if the layer does not collapse
-        // requests.
+        // The default range `90..120` includes seed 104, which fails if `CacheLayer` does not merge
+        // concurrent requests for the same key.
         return if env::var_os("VOUSSOIR_LONG").is_some() { 0..300 } else { 90..120 };
     };
     let (start, end) = range.split_once("..").expect("a range such as 300..600");
@@ -31,8 +31,9 @@ fn seeds() -> Range<u64> {
 
 /// Asserts that at most 1% of the seeds violate a property.
 ///
-/// It also prints the seeds that the simulator excuses. In those, the database keeps working on
-/// canceled queries, and the service without a cache fails at least as often.
+/// Also prints the seeds whose failures the simulator does not count as violations. With those
+/// seeds, the database keeps working on canceled queries, and the service without a cache fails at
+/// least as often.
 fn simulate<C>(new_client: fn(Workload, Cluster) -> C)
 where
     C: AsyncFn(Call) -> bool + 'static,
@@ -59,11 +60,11 @@ where
 }
 
 #[test]
-fn a_cache_does_no_harm_and_recovers() {
+fn a_cache_satisfies_no_harm_and_recovery_in_99_percent_of_simulations() {
     simulate(stacks::cache);
 }
 
 #[test]
-fn the_cache_layer_does_no_harm_and_recovers() {
+fn the_cache_layer_satisfies_no_harm_and_recovery_in_99_percent_of_simulations() {
     simulate(stacks::layer);
 }

@@ -22,7 +22,7 @@ fn network() -> Network {
 #[derive(Debug)]
 struct Minute {
     failed: usize,
-    /// Successes that took more than 100 ms.
+    /// The number of successful requests that took more than 100 ms.
     delayed: usize,
     slowest: Duration,
 }
@@ -55,7 +55,7 @@ async fn no_request_fails_if_one_server_is_down() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_hang_delays_few_requests_by_ten_seconds() {
+async fn a_hanging_server_fails_no_request_and_delays_only_a_few_by_ten_seconds() {
     let minute = first_minute(Condition::Hangs).await;
     assert_eq!((minute.failed, minute.slowest.as_secs()), (0, 10));
     assert!(minute.delayed <= 30);
@@ -68,7 +68,7 @@ async fn a_slow_server_gets_few_requests() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn broken_bodies_fail_until_the_server_is_ejected() {
+async fn few_requests_fail_before_a_server_that_breaks_response_bodies_is_ejected() {
     assert!((1..=30).contains(&first_minute(Condition::BreaksBodies).await.failed));
 }
 
@@ -102,6 +102,6 @@ async fn most_requests_fail_immediately_after_all_servers_have_hung() {
 
     println!("all servers hang: {rejected} of 6000 requests failed immediately");
     // A half-open breaker admits every tenth request, which leaves 5,400 rejections. It also admits
-    // five probes every 10 s, which is six times in this minute.
+    // five probes every 10 s, which makes 5 × 6 probes in this minute.
     assert!(rejected >= 5_400 - 5 * 6);
 }

@@ -140,7 +140,7 @@ async fn check_caches(checked: &mut Checked) {
     // not have to implement `Error`.
     checked.wrapper(&cache.get_or_load(&1, |_| Err(query_error())).unwrap_err(), &CAUSES[..1]);
 
-    // A cache in front of a policy, as in the README.
+    // Also check the error of a cache whose loader calls through a policy, as in the README.
     let policy = Policy::builder()
         .timeout(Duration::from_secs(30))
         .retry(Retry::new(MS))

@@ -1,4 +1,5 @@
-//! Checks how many copies of a caller's future each method's own future has room for.
+//! Checks how large the futures of our async methods are, measured in copies of the future that the
+//! caller passes in.
 //!
 //! Each time an async function moves a future, the compiler reserves space for another copy. Nested
 //! calls multiply these copies, until the future overflows the stack.
@@ -14,8 +15,8 @@ use voussoir::ratelimit::Key;
 use voussoir::redis::SharedLock;
 use voussoir::tower::RateLimitLayer;
 
-/// The size of the caller's future. It is far larger than any method's own state, so that state
-/// does not affect the count.
+/// The size of the future that the caller passes in. It is far larger than any method's own state,
+/// so dividing a future's size by this number gives the number of copies.
 const WORK_BYTES: usize = 8_000;
 
 type Users = Cache<u8, u8>;

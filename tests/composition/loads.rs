@@ -14,7 +14,7 @@ use voussoir::ratelimit::{RateLimiter, TokenBucket};
 use crate::service::{MS, SECOND, Service, drop_after, progresses, random, rounds};
 
 #[tokio::test(start_paused = true)]
-async fn dropped_callers_leak_no_permit_and_block_nobody() {
+async fn dropped_callers_leak_no_permit_and_do_not_block_later_calls() {
     let mut random = random();
     for round in 0..rounds(30, 3_000) {
         let service = Service::with_cache(|cache| cache.ttl(50 * MS));
@@ -107,10 +107,10 @@ async fn concurrent_callers_share_one_load_and_its_retries() {
     service.assert_idle();
 }
 
-/// The loader waits for the rate limit of a partner's API. Unpolled futures at the front of that
-/// limit's queue must not block the others.
+/// The loader waits for a rate limiter before it calls a partner's API. Unpolled futures at the
+/// front of the limiter's queue must not block the futures behind them.
 #[tokio::test(start_paused = true)]
-async fn loaders_can_wait_for_a_limit() {
+async fn unpolled_loads_that_wait_for_a_rate_limit_do_not_block_other_loads() {
     let service = Service::new();
     let limiter = RateLimiter::builder(TokenBucket::per_second(10).burst(1)).build();
     let limiter = limiter.expect("valid");
@@ -144,7 +144,7 @@ async fn loaders_can_wait_for_a_limit() {
 /// Blocking threads compete for the same keys and permits as the tasks on a runtime with one
 /// worker.
 #[test]
-fn threads_and_tasks_share_a_service() {
+fn blocking_threads_and_async_tasks_can_share_one_cache_and_policy() {
     let mut builder = tokio::runtime::Builder::new_multi_thread();
     let runtime = builder.worker_threads(1).enable_time().build().expect("a runtime");
     let service = Service::new();

@@ -58,7 +58,8 @@ impl Network {
         Self::with_policy(servers, algorithm, policy)
     }
 
-    /// Creates a network of simulated servers, whose client adds retries and a breaker to `policy`.
+    /// Creates a network of simulated servers. Its client uses `policy`, with retries and a breaker
+    /// added.
     pub(crate) fn with_policy(servers: usize, algorithm: Algorithm, policy: PolicyBuilder) -> Self {
         let conditions = Arc::new(Mutex::new(vec![Condition::Well; servers]));
         let servers = (0..servers).map(|index| {
@@ -72,14 +73,15 @@ impl Network {
         Self { conditions, ..network }
     }
 
-    /// Puts the stack that the documentation of `Balanced` recommends in front of the given
-    /// servers.
+    /// Creates a network of the given servers, with the client stack that the documentation of
+    /// `Balanced` recommends.
     pub(crate) fn recommended(servers: impl IntoIterator<Item = Server>) -> Self {
         let policy = Policy::builder().timeout(30 * SECOND).attempt_timeout(SECOND);
         Self::with_servers(servers, Algorithm::LeastConnections, policy)
     }
 
-    /// Creates a network of the given servers, whose client adds retries and a breaker to `policy`.
+    /// Creates a network of the given servers. Its client uses `policy`, with retries and a breaker
+    /// added.
     pub(crate) fn with_servers(
         servers: impl IntoIterator<Item = Server>,
         algorithm: Algorithm,
@@ -167,8 +169,8 @@ pub(crate) fn get(path: &str) -> Request<Body> {
     Request::get(path).body(Body::empty()).unwrap()
 }
 
-/// Returns a body that pauses before each part. After one more pause, it ends, or fails if `breaks`
-/// is set.
+/// Returns a body that pauses before each part. After the last part and one more pause, the body
+/// ends, or fails if `breaks` is set.
 pub(crate) fn trickle(parts: u32, pause: Duration, breaks: bool) -> Body {
     Body::from_stream(stream::unfold(0, move |sent| async move {
         sleep(pause).await;

@@ -1,4 +1,5 @@
-//! Clients and backends that fail.
+//! Tests how a service copes with a client whose calls fail, and with backends that fail or are
+//! drained.
 
 use std::sync::atomic::Ordering::SeqCst;
 
@@ -11,7 +12,7 @@ use voussoir::hashring::{Node, Ring};
 use crate::service::{BAD_KEY, MS, SECOND, Service};
 
 #[tokio::test(start_paused = true)]
-async fn a_client_whose_calls_always_fail_harms_no_other() {
+async fn a_client_whose_calls_always_fail_does_not_harm_other_clients() {
     let service = Service::new();
     let bad = {
         let service = service.clone();
@@ -38,7 +39,7 @@ async fn a_client_whose_calls_always_fail_harms_no_other() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_outage_is_hidden_from_callers_and_not_made_worse() {
+async fn in_an_outage_callers_get_stale_values_and_the_backends_get_few_calls() {
     let service = Service::with_cache(|cache| {
         cache.ttl(SECOND).keep_stale(60 * SECOND).background_timeout(10 * SECOND)
     });
@@ -74,10 +75,10 @@ async fn an_outage_is_hidden_from_callers_and_not_made_worse() {
     println!(
         "{delayed} of {callers} callers waited for a reload, and the backends got {calls} calls"
     );
-    // The first round makes 10 loads with 3 attempts each. After that, two kinds of rounds
-    // alternate, up to 15 times each. In one kind, the first failure opens the breaker. In the
-    // other, the breaker is half-open, and admits 5 probes and every tenth caller, whose load the
-    // other callers join.
+    // Each round is one iteration of the outer loop. The first round makes 10 loads with 3 attempts
+    // each. After that, two kinds of rounds alternate, up to 15 times each. In one kind, the first
+    // failed call opens the breaker. In the other, the breaker is half-open, and admits 5 probes
+    // plus every tenth caller. The other callers for the same key then wait for that caller's load.
     assert!(calls <= 10 * 3 + 15 * (1 + 5 + 10));
     assert!(delayed <= 20 * (10 + 15 * (1 + 10)));
     service.assert_idle();
@@ -90,7 +91,7 @@ async fn an_outage_is_hidden_from_callers_and_not_made_worse() {
 /// If backends have their own caches, a key should stay on its backend while other backends come
 /// and go.
 #[test]
-fn a_drained_backend_only_moves_its_own_keys() {
+fn draining_a_backend_moves_only_that_backends_keys() {
     let ids = ["a", "b", "c", "d"];
     let ring = Ring::builder().nodes(ids).build().expect("valid");
     let balancer =

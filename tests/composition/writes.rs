@@ -9,7 +9,8 @@ use voussoir::cache::write_behind::{BatchError, Store, Write, WriteBehind};
 
 use crate::service::{MS, Service, progresses, random, rounds};
 
-/// A table that is stored on the backends.
+/// An in-memory table. Each read or write first calls the simulated backends, and fails if that
+/// call fails.
 #[derive(Clone)]
 struct Table {
     service: Service,
@@ -44,7 +45,7 @@ impl Store<u32, u32> for Table {
 }
 
 #[tokio::test(start_paused = true)]
-async fn no_write_is_lost_in_an_outage() {
+async fn write_behind_loses_no_write_during_a_backend_outage() {
     let mut random = random();
     for _ in 0..rounds(30, 3_000) {
         let service = Service::new();
@@ -69,7 +70,8 @@ async fn no_write_is_lost_in_an_outage() {
                         assert_eq!(value, expected.get(&key).copied());
                     }
                 }
-                // Let the queue write whatever is due, and cancel it at a random moment.
+                // Let the queue write whatever is due, and cancel its `run` future at a random
+                // moment.
                 _ => {
                     let patience = MS * random.below(30);
                     _ = timeout(patience, users.run()).await;

@@ -18,7 +18,7 @@ fn survives<T: Serialize + DeserializeOwned + PartialEq>(value: &T) -> bool {
 }
 
 #[test]
-fn ids_ranges_and_clocks_are_not_rounded() {
+fn javascript_does_not_round_serialized_ids_ranges_and_clocks() {
     let Some(()) = require(&["node", "--version"]) else { return };
     let large = (1_u64 << 62) + 1;
     let actor = ActorId::from_bits(large);

@@ -1,5 +1,5 @@
-//! The advice in the documentation of `RingLayout::Ketama` for Python's uhashring. The comparison
-//! with libmemcached is in `crates/hashring`.
+//! Checks what the documentation of `RingLayout::Ketama` says about compatibility with Python's
+//! uhashring. The comparison with libmemcached is in `crates/hashring`.
 
 use std::process::Command;
 

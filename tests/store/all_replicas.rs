@@ -1,9 +1,10 @@
 //! A store that sends each write to all replicas, and reads from any one of them. It switches to a
 //! new ring with the six steps in the guide's chapter "Spread keys over nodes".
 //!
-//! Three processes write and delete keys, one message at a time, and take each step at different
-//! times. Meanwhile, nodes are lost and switches are canceled. Whenever no write of a key is in
-//! progress, each replica that some process might read from must have the key's last write.
+//! Three processes write and delete keys, one message at a time, and each process takes the steps
+//! of a switch at its own pace. Meanwhile, nodes are lost and switches are canceled. The test
+//! checks that whenever no write of a key is in progress, the key's last write is on each replica
+//! that some process might read from.
 
 mod store;
 
@@ -23,12 +24,12 @@ fn without_versions_each_replica_has_the_last_write() {
 }
 
 #[test]
-fn with_versions_writes_may_also_overlap_and_arrive_in_any_order() {
+fn with_versions_no_read_is_stale_even_if_writes_overlap_or_are_reordered() {
     assert_no_read_is_stale(Versions::With);
 }
 
 #[test]
-fn each_mistake_makes_a_read_stale() {
+fn each_deviation_from_the_guide_can_cause_a_stale_read() {
     for mistake in [
         Mistake::SkipsStep(1),
         Mistake::SkipsStep(2),
@@ -56,7 +57,8 @@ fn assert_no_read_is_stale(versions: Versions) {
     }
 }
 
-/// Runs one random history. Returns the number of switches, or the first key that has a stale read.
+/// Simulates one random sequence of events. Returns the number of ring switches, or the first key
+/// that has a stale read.
 fn play(versions: Versions, mistake: Option<Mistake>, seed: u64) -> Result<usize, Key> {
     let mut random = Rng::with_seed(seed);
     let mut rings = RandomRings::new(random.fork(), RingLayout::Absolute, REPLICAS);

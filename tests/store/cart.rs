@@ -67,7 +67,8 @@ impl Store<Cart> {
         Some(self.write(coordinator, CART, cart))
     }
 
-    /// Changes and stores the coordinator's own set, and returns the set to send to the replicas.
+    /// Applies `change` to the coordinator's own copy of the cart, and stores it. Returns the cart
+    /// to send to the replicas, or `None` if there was nothing to delete.
     pub(crate) fn change_locally(
         &mut self,
         coordinator: &str,
@@ -85,8 +86,8 @@ impl Store<Cart> {
                 let stamp = Stamp::new(server.hlc.tick().unwrap(), *server.actor.id());
                 cart.put(context, &server.actor, Item { name, stamp }).unwrap();
             }
-            // A real store would return this error to the client, which would read the key again
-            // and retry.
+            // If `delete` failed, a real store would return the error to the client, which would
+            // read the key again and retry.
             Change::Delete => cart.delete(context).expect("a quorum has what the client has read"),
         }
         if cart.context().is_empty() && !self.makes(Mistake::StoresEmptySets) {

@@ -1,5 +1,6 @@
-//! Checks that the store keeps its guarantees in random histories, and that it breaks one if it
-//! leaves out any rule.
+//! Checks that the store keeps its guarantees in random histories of operations. It also checks
+//! that each rule of the protocol is needed: a store with a deliberate `Mistake` must violate a
+//! guarantee.
 
 use voussoir::hashring::RingLayout;
 
@@ -11,7 +12,7 @@ use crate::troubles::OldRequests::{self, AreAwaited, AreRejected};
 use crate::troubles::{Counts, Setup, play};
 
 #[test]
-fn reads_are_correct_if_each_step_waits_for_the_requests_in_progress() {
+fn reads_are_correct_if_each_migration_step_waits_for_the_requests_in_progress() {
     assert_promises_are_kept(AreAwaited, RingLayout::Absolute, 100);
 }
 
@@ -28,7 +29,7 @@ fn reads_are_correct_with_ketama() {
 }
 
 #[test]
-fn each_mistake_in_the_steps_makes_a_read_miss_a_write() {
+fn each_mistake_in_the_migration_steps_makes_a_read_miss_a_write() {
     for mistake in [
         Mistake::Skips(Step::UseBothRings),
         Mistake::Skips(Step::Copy),
@@ -45,18 +46,18 @@ fn each_mistake_in_the_steps_makes_a_read_miss_a_write() {
 }
 
 #[test]
-fn reads_miss_writes_if_old_requests_are_neither_awaited_nor_rejected() {
+fn reads_miss_writes_if_requests_for_the_old_ring_are_neither_awaited_nor_rejected() {
     assert_a_write_is_missed(AreAwaited, Mistake::IgnoresRequestsInProgress);
     assert_a_write_is_missed(AreRejected, Mistake::AcceptsOldRingVersions);
 }
 
 #[test]
-fn reads_miss_writes_if_a_rejected_client_keeps_its_old_plan() {
+fn reads_miss_writes_if_a_client_keeps_its_old_replica_plan_after_a_rejection() {
     assert_a_write_is_missed(AreRejected, Mistake::RepeatsOnlyTheRejectedRequest);
 }
 
 #[test]
-fn each_mistake_after_a_failure_makes_a_read_miss_a_write() {
+fn each_mistake_in_recovering_from_a_failure_makes_a_read_miss_a_write() {
     for mistake in [
         Mistake::RemovesALostNodeAtOnce,
         Mistake::ReplacesALostNodeFromOneSource,
@@ -68,7 +69,7 @@ fn each_mistake_after_a_failure_makes_a_read_miss_a_write() {
 }
 
 #[test]
-fn a_failed_write_becomes_visible_if_hints_are_kept_for_it() {
+fn a_failed_write_becomes_visible_if_hinted_handoff_keeps_its_hints() {
     let violation = first_violation(AreAwaited, Mistake::KeepsHintsForAFailedWrite);
     assert!(matches!(violation, Violation::VisibleFailedWrite { .. }), "{violation}");
 }

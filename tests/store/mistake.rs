@@ -18,14 +18,14 @@ pub(crate) enum Mistake {
     KeepsItsActor,
     SendsHintsToFormerReplicas,
 
-    // Mistakes in making sure that each step is finished everywhere.
+    // Mistakes in making sure that all nodes have finished one step before the next begins.
     IgnoresRequestsInProgress,
     AcceptsOldRingVersions,
     RepeatsOnlyTheRejectedRequest,
     RestartForgetsTheRingVersion,
     IgnoresReceivedRingVersions,
 
-    // Mistakes in handling the failures that the same chapter describes.
+    // Mistakes in handling the failures that the chapter "Spread keys over nodes" describes.
     RemovesALostNodeAtOnce,
     ReplacesALostNodeFromOneSource,
     AnswersAfterLosingData,

@@ -1,5 +1,5 @@
-//! Scripted scenarios. Each runs twice: once as the documentation says, and once without the rule
-//! that it tests.
+//! Scripted scenarios that each test one rule from the documentation. A scenario runs once with a
+//! store that follows the rule, and once with a store that breaks it.
 
 mod anti_entropy;
 mod clocks;
@@ -24,9 +24,9 @@ fn new_store(mistake: Option<Mistake>) -> Store<Cart> {
     Store::new(&ring_with_replicas(["a", "b", "c"]), Quorum::majority(3).unwrap(), mistake)
 }
 
-/// Returns a ring with the nodes a to d, in which the three `replicas` store every key. The fourth
-/// node has a weight of 0, so it keeps running, like a member of a large cluster that stores other
-/// keys.
+/// Returns a ring with the nodes `a` to `d`, in which the three `replicas` store every key. The
+/// fourth node has a weight of 0, so it is still a member but stores nothing. It represents the
+/// rest of a large cluster.
 fn ring_with_replicas(replicas: [&str; 3]) -> Ring {
     let node = |id| Node::new(id).with_weight(u32::from(replicas.contains(&id)));
     ring_of(["a", "b", "c", "d"].map(node))
@@ -42,7 +42,8 @@ fn switch_to(store: &mut Store<impl Entry>, ring: Ring) {
     finish(store, &mut switch);
 }
 
-/// Begins a switch, and returns it when all nodes have copied their ranges.
+/// Begins a switch to `ring`, and runs its steps until all nodes have copied their key ranges.
+/// Returns the unfinished switch.
 fn switch_until_copied(store: &mut Store<impl Entry>, ring: Ring) -> Switch {
     let mut switch = Switch::begin(store, ring);
     take_step_everywhere(store, &mut switch);
@@ -66,7 +67,8 @@ fn finish(store: &mut Store<impl Entry>, switch: &mut Switch) {
     }
 }
 
-/// Makes each node take the current step. A node that fails tries again a second later.
+/// Makes each node take the current step of the ring switch. A node that fails tries again a second
+/// later.
 fn take_step_everywhere(store: &mut Store<impl Entry>, switch: &mut Switch) {
     let deadline = store.now.saturating_add(Duration::from_secs(60));
     for id in switch.waits_for(store) {
@@ -88,7 +90,8 @@ fn while_down<E: Entry, T>(
     result
 }
 
-/// Adds an item on behalf of a client that has not read the cart, so that the other items stay.
+/// Adds an item on behalf of a client that has not read the cart. The write has an empty context,
+/// so it replaces none of the other items.
 fn add(store: &mut Store<Cart>, coordinator: &str, name: &'static str) {
     assert_committed(store.change(coordinator, &VectorClock::new(), Change::Put(name)));
 }

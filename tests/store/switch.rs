@@ -10,7 +10,8 @@ use voussoir::quorum::Actor;
 use crate::mistake::Mistake;
 use crate::store::{Entry, Key, Rings, Store, Unavailable};
 
-/// One of the guide's steps. A store with quorums skips step 4.
+/// One of the steps in the guide's chapter "Spread keys over nodes". A store with quorums skips
+/// step 4.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum Step {
     /// Step 1: every process reads and writes with plans that cover both rings.
@@ -27,7 +28,8 @@ pub(crate) enum Step {
     UseOldRing,
 }
 
-/// With quorums, step 2 comes before step 1.
+/// The steps in order. In a store with quorums, step 2 (`Clear`) comes before step 1
+/// (`UseBothRings`).
 const STEPS: [Step; 5] =
     [Step::Clear, Step::UseBothRings, Step::Copy, Step::UseNewRing, Step::Release];
 
@@ -98,7 +100,8 @@ impl Switch {
         Ok(())
     }
 
-    /// Takes step 2 on one node.
+    /// Runs `Step::Clear` on one node, which deletes its data in the ranges that it is about to
+    /// copy.
     pub(crate) fn clear(&self, store: &mut Store<impl Entry>, id: &str) {
         self.delete(store, id, self.moves.transfers_to(id).map(Transfer::range));
     }
@@ -115,18 +118,21 @@ impl Switch {
         }
     }
 
-    /// Returns whether the switch can still be canceled, which is possible until step 5 begins.
+    /// Returns whether the switch can still be canceled, which is possible until `Step::UseNewRing`
+    /// begins.
     pub(crate) fn can_cancel(&self) -> bool {
         self.steps.iter().skip(1).any(|&step| step == Step::UseNewRing)
     }
 
-    /// Returns whether a node was lost before it had copied its ranges.
+    /// Returns whether the switch cannot finish, because a node was permanently lost before it had
+    /// copied its new ranges.
     pub(crate) fn must_cancel(&self, store: &Store<impl Entry>) -> bool {
         let mut receivers = self.moves.transfers().iter().map(|transfer| transfer.to().id());
         receivers.any(|id| store.is_lost(id) && !self.copied.contains(id))
     }
 
-    /// Cancels the switch, by undoing step 1 and then taking step 2 again to delete the copies.
+    /// Cancels the switch. The nodes go back to the old ring, and then delete what they have
+    /// copied.
     pub(crate) fn cancel(&mut self, store: &mut Store<impl Entry>) {
         self.steps = [Step::UseOldRing, Step::Clear].into();
         if store.makes(Mistake::CancelKeepsTheCopies) {
@@ -139,8 +145,8 @@ impl Switch {
         self.publish_step(store);
     }
 
-    /// Makes the mistake of adding a node in the middle of this switch, instead of in a separate
-    /// one.
+    /// Adds a node in the middle of this switch. This is a deliberate mistake: the node should be
+    /// added in a separate switch.
     pub(crate) fn add_node(&mut self, store: &mut Store<impl Entry>, node: Node) {
         store.start_servers(std::slice::from_ref(&node));
         self.new = Rc::new(self.new.with_node(node).unwrap());
@@ -165,7 +171,7 @@ impl Switch {
         self.finished.clear();
     }
 
-    /// Takes step 3 on one node.
+    /// Runs `Step::Copy` on one node, which copies the ranges that the node gains in the new ring.
     fn copy_ranges(&mut self, store: &mut Store<impl Entry>, id: &str) -> Result<(), Unavailable> {
         if self.copied.contains(id) {
             return Ok(());
@@ -206,8 +212,8 @@ impl Switch {
                 store.server(id).disk.remove(&key);
             }
 
-            // If the node's clock rejects an entry, the copy is incomplete, so the step must fail
-            // and be retried.
+            // `merge` fails if the node's clock rejects an entry's timestamp. The copy is then
+            // incomplete, so the step must fail and be retried.
             let merged = store.merge(id, key, &entry);
             if !store.makes(Mistake::CopySkipsRejectedEntries) {
                 merged?;
@@ -216,7 +222,8 @@ impl Switch {
         Ok(())
     }
 
-    /// Deletes ranges on one node for step 2 or step 6, and then gives the node a new actor.
+    /// Deletes ranges on one node for `Step::Clear` or `Step::Release`. The node then gets a new
+    /// `Actor`, because it has lost data that it wrote under the old one.
     fn delete(
         &self,
         store: &mut Store<impl Entry>,

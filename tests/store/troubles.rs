@@ -1,4 +1,5 @@
-//! Random histories, in which clients read and write while the nodes keep changing.
+//! Random test runs (histories), in which clients read and write while the cluster keeps switching
+//! to new hash rings.
 //!
 //! Nodes join, leave, and get new weights and zones. They go down, restart, and lose their disks at
 //! any time. Switches are canceled and repeated. Requests are slow or get lost, hints arrive late,
@@ -18,10 +19,12 @@ use crate::switch::{Step, Switch};
 const KEYS: Key = 48;
 const EVENTS: usize = 6_000;
 
-/// The guide's two ways to make sure that no request of an earlier step still takes effect.
+/// The guide's two ways to make sure that, during a ring switch, no request from an earlier step
+/// still takes effect.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum OldRequests {
-    /// Each step waits for all processes and their requests. Servers do not check ring versions.
+    /// Each step of a ring switch waits until all processes have taken it and their older requests
+    /// have finished. Servers do not check ring versions.
     AreAwaited,
     /// Servers reject old ring versions, so no step waits for clients or requests.
     AreRejected,
@@ -34,8 +37,8 @@ pub(crate) struct Setup {
     pub(crate) mistake: Option<Mistake>,
 }
 
-/// How much has happened in the histories. The tests check these counts, because a store that
-/// refused all work would never miss a write either.
+/// Counts of the operations in the random test runs. The tests check these counts, because a store
+/// that refused all work would otherwise pass the check for lost writes.
 #[derive(Debug, Default)]
 pub(crate) struct Counts {
     pub(crate) reads: usize,
@@ -67,13 +70,14 @@ struct History<'a> {
     new_rings: RandomRings,
     store: Store<u64>,
     switch: Option<Switch>,
-    /// The outdated rings of a client that is cut off from where the latest rings are stored.
+    /// The outdated rings of a client that cannot fetch the latest ones.
     stale_rings: Rings,
     writes: Vec<Write<u64>>,
     /// The network delays requests until about this many writes are in progress.
     backlog: usize,
-    /// The factor by which switches are slowed down. Fast switches overtake more writes, but slow
-    /// ones let more writes finish before their ring version is rejected.
+    /// The factor by which ring switches are slowed down. With fast switches, the rings change
+    /// during more writes. With slow switches, more writes finish before their ring version is
+    /// rejected.
     switch_delay: u8,
     last_number: u64,
     check: Check,
@@ -163,8 +167,8 @@ impl<'a> History<'a> {
             self.store.deliver(&mut write, node);
         }
 
-        // Drop a committed write with its remaining requests, so that it has no more copies than
-        // the quorum requires.
+        // Once a write is committed, discard its undelivered requests, so that the write has no
+        // more copies than the quorum requires.
         if write.is_committed() {
             self.counts.acknowledged_writes += 1;
             self.check.on_acknowledged(write.key, write.entry);
@@ -173,7 +177,7 @@ impl<'a> History<'a> {
         }
     }
 
-    /// Ends a write that was not committed, even though all of its nodes have responded or failed.
+    /// Ends a write that has missed its quorum after all of its replicas have responded or failed.
     fn give_up(&mut self, write: &Write<u64>) {
         let coordinator = self.random.choice(self.store.servers.keys()).unwrap().clone();
         self.store.keep_hints(&coordinator, write);
@@ -184,7 +188,8 @@ impl<'a> History<'a> {
         }
     }
 
-    /// Makes one node take the current step, or begins the next step or the next switch.
+    /// Advances the switch to a new ring: makes one node take the current step, or begins the next
+    /// step. If no switch is in progress, begins one.
     fn advance_switch(&mut self) {
         let Some(switch) = &self.switch else { return self.begin_switch() };
         if switch.can_cancel() && switch.must_cancel(&self.store) {
@@ -201,7 +206,8 @@ impl<'a> History<'a> {
         }
 
         if let Some(id) = self.random.choice(switch.waits_for(&self.store)) {
-            // If the node fails, the switch keeps waiting for it.
+            // Ignore an error. If the node cannot take the step, the switch keeps waiting for that
+            // node.
             _ = switch.take_step(&mut self.store, &id);
         } else if !self.waits_for_requests(&switch) {
             self.counts.finished_switches += usize::from(switch.step() == Some(Step::Release));
@@ -210,7 +216,8 @@ impl<'a> History<'a> {
         self.switch = Some(switch).filter(|switch| switch.step().is_some());
     }
 
-    /// Returns whether the current step has changed the rings, and a write still uses earlier ones.
+    /// Returns whether the switch must wait, because its current step has changed the rings and a
+    /// write that uses an earlier ring version is still in progress.
     fn waits_for_requests(&self, switch: &Switch) -> bool {
         self.old_requests == OldRequests::AreAwaited
             && matches!(
@@ -236,8 +243,9 @@ impl<'a> History<'a> {
         }
     }
 
-    /// Destroys a disk, unless an earlier loss has not been repaired yet. A write may have only two
-    /// copies, so no store could survive two overlapping losses.
+    /// Destroys a node's disk, but only during a ring switch, and only if no earlier loss is still
+    /// unrepaired. A write may have only two copies, so no store could survive two overlapping
+    /// losses.
     fn lose_disk(&mut self, id: &str) {
         let Some(switch) = &self.switch else { return };
         if !self.store.has_lost_node_in(&switch.old) && !self.store.has_lost_node_in(&switch.new) {
@@ -260,8 +268,8 @@ impl<'a> History<'a> {
     }
 }
 
-/// Sorts the replies to a read from oldest to newest, which is the order most likely to make it
-/// miss a write.
+/// Sorts the replies to a read from the oldest value to the newest. In this order, the read is most
+/// likely to miss a write.
 pub(crate) fn stalest_first(replies: &mut [(u8, Option<&u64>)]) {
     replies.sort_by_key(|(_, number)| number.copied());
 }

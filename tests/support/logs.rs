@@ -2,7 +2,8 @@
 //!
 //! There is one global subscriber, which keeps each thread's lines separate. A subscriber per
 //! thread would not work, because `tracing` caches for each call site whether anybody is listening.
-//! It would miss the events whose call site a concurrent test has reached first.
+//! If another test reached a call site first, without a subscriber, ours would miss that site's
+//! events.
 
 use std::cell::RefCell;
 use std::fmt::{Debug, Write};
@@ -13,7 +14,8 @@ use tracing::span::{Attributes, Id, Record};
 use tracing::{Event, Metadata, Subscriber};
 
 thread_local! {
-    /// The target and the text of each event, while this thread captures them.
+    /// The target and the text of each event that this thread has logged. `None` outside of
+    /// `capture_logs`.
     static LINES: RefCell<Option<Vec<(&'static str, String)>>> = const { RefCell::new(None) };
 }
 

@@ -1,5 +1,6 @@
 //! Runs the real-clock tests without tokio's `test-util` feature. All other tests are built with
-//! that feature, which keeps `Clock::system` from ever reading the coarse clock.
+//! that feature, and in such builds, `Clock::system` never reads the operating system's coarse
+//! clock.
 
 #[path = "../../crates/balance/tests/it/real_clock.rs"]
 mod balance;

@@ -29,7 +29,8 @@ const BUFFER: usize = 100_000;
 pub(crate) fn client(cluster: &Cluster) -> impl AsyncFn(Call) -> bool + use<> {
     // This hasher has fixed keys, so each run makes the same random choices.
     let random = HasherRng::with_hasher(BuildHasherDefault::<DefaultHasher>::default());
-    // Measure load by pending requests, because more calls fail with tower's `PeakEwma`.
+    // Measure load by the number of pending requests. With tower's other load metric, `PeakEwma`,
+    // more calls fail in this benchmark.
     let endpoints =
         PendingRequestsDiscover::new::<Call>(discover(cluster), CompleteOnResponse::default());
     let balancer = Balance::from_rng(endpoints, random);

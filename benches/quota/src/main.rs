@@ -1,8 +1,8 @@
-//! Sends a batch to an nginx whose rate limit the clients do not know, and prints the table of
-//! `docs/COMPARE.md`.
+//! Sends a batch of calls to an nginx server whose rate limit the clients do not know, and prints
+//! the comparison table for `docs/COMPARE.md`.
 //!
-//! Each peer runs with the options that its documentation shows, and with as many attempts as
-//! `Policy::batch` makes.
+//! Each competing crate runs with the options that its documentation shows, and with as many
+//! attempts as `Policy::batch` makes.
 
 mod nginx;
 mod one_quota;
@@ -65,8 +65,8 @@ fn main() -> Result<(), BoxError> {
     }
     scenes.push(Scene { refusal: Refusal::Status(503), burst: 20, has_outage: true });
 
-    // Run the batches concurrently, because they mostly wait. But start their servers one after the
-    // other, so that no two of them pick the same free port.
+    // Run the batches concurrently, because they mostly wait. But start their nginx servers one
+    // after the other, so that no two servers pick the same free port.
     let mut threads = Vec::new();
     for scene in scenes {
         for contestant in scene.contestants() {
@@ -85,7 +85,8 @@ fn main() -> Result<(), BoxError> {
     Ok(())
 }
 
-/// Runs one contestant against its server, and returns its row of the table.
+/// Sends the batch with one contestant's retry logic to `nginx`, and returns that contestant's row
+/// in the results table.
 #[tokio::main(flavor = "current_thread")]
 async fn play(scene: Scene, nginx: Nginx, contestant: Contestant) -> Result<String, BoxError> {
     let client = &Client::builder().no_proxy().build()?;

@@ -1,4 +1,5 @@
-//! The classifier of the guide's chapter "Call an API with a quota". A test compares the two.
+//! The classifier from the guide's chapter "Call an API with a quota". A test checks that the
+//! chapter shows exactly this code.
 
 use std::error::Error;
 use std::time::Duration;

@@ -20,8 +20,8 @@ const ROUND: Duration = Duration::from_millis(350);
 /// limit, and few enough that all users fit in the cache.
 const KEYS: usize = 2000;
 
-/// Starts this package's `program` once with voussoir and once with the other crates, and
-/// [compares](compare) the two services.
+/// Starts `program` twice, once as a service that uses voussoir and once as a service that uses
+/// comparable crates, and [compares](compare) the two services.
 ///
 /// # Errors
 ///
@@ -50,8 +50,9 @@ pub async fn compare_variants(
     compare([start(names[0]).await?, start(names[1]).await?], path, 32).await
 }
 
-/// Returns how many requests each of two servers answers per CPU second. Both figures come from the
-/// round with the median ratio. If `path` ends with a slash, each request appends a number to it.
+/// Measures two servers in alternating rounds, and returns how many requests each answers per CPU
+/// second. Both figures come from the round in which their ratio was the median. If `path` ends
+/// with a slash, each request appends a number to the path.
 ///
 /// # Errors
 ///

@@ -1,5 +1,5 @@
-//! The layers whose cost the program measures. Their limit is above the number of connections, so
-//! they reject nothing.
+//! The bulkhead layers whose overhead this benchmark measures. Their concurrency limit is above the
+//! number of connections, so they reject nothing.
 
 use voussoir::breaker::Bulkhead;
 use voussoir::tower::BulkheadLayer;

@@ -1,4 +1,4 @@
-//! The service with voussoir.
+//! The version of the benchmarked service that is built with voussoir.
 //!
 //! This benchmark accepts any API key. A real service must authenticate in front of the rate limit.
 

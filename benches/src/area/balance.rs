@@ -1,9 +1,9 @@
 //! Picking one of ten backends and ending the call, compared with `tower` and `weighted-rs`.
 //!
-//! The floor is a hand-written list in a `Mutex`, which counts calls in flight but has no weights,
-//! health checks, or draining. `tower`'s balancer can only be used by one caller at a time. None of
-//! the alternatives eject backends, so we turn ejection off except in the row "round robin,
-//! defaults".
+//! The baseline is a hand-written list in a `Mutex`, which counts calls in flight but has no
+//! weights, health checks, or draining. `tower`'s balancer can only be used by one caller at a
+//! time. None of the alternatives eject backends, so we turn ejection off except in the row "round
+//! robin, defaults".
 
 use core::cell::RefCell;
 use core::convert::Infallible;
@@ -109,7 +109,8 @@ fn ours(balancer: Balancer<String>, in_flight: usize) -> Contestant {
 /// An address and the number of calls in flight.
 type Counted = Arc<(String, AtomicUsize)>;
 
-/// Creates a contestant with the list of backends that one would write by hand.
+/// Creates a contestant that picks from a plain list in a `Mutex`, as a hand-written balancer
+/// would.
 fn list(
     in_flight: usize,
     choose: impl Fn(&[Counted]) -> usize + Send + Sync + 'static,

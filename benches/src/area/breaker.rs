@@ -58,9 +58,9 @@ fn bulkhead(name: &str, permits: u32) -> Timed {
     Timed::new(name, ours, vec![semaphore(permits)])
 }
 
-/// Measures a bulkhead that is shared between keys. The peer uses one semaphore for all calls and a
-/// smaller one for each key, so that no key can take every permit. Unlike our bulkhead, it has
-/// fixed shares, and never forgets a key.
+/// Measures a bulkhead that is shared between keys. The peer has one semaphore for all calls and a
+/// smaller one for each key, so that no key can take every permit. Unlike our bulkhead, the peer
+/// gives each key a fixed share, and never forgets a key.
 fn keyed_bulkhead() -> Timed {
     const KEYS: usize = 1000;
 
@@ -107,8 +107,8 @@ fn work(index: usize, may_fail: bool) -> Result<usize, fmt::Error> {
     if may_fail && index % 100 == 99 { Err(fmt::Error) } else { Ok(black_box(index)) }
 }
 
-/// Creates a contestant from `call`. That closure gets the operation's index and whether some calls
-/// should fail, and returns whether the breaker let the call through.
+/// Creates a contestant that runs the closure `call`. Its arguments are the operation's index and
+/// whether some calls should fail. It returns whether the breaker let the call through.
 fn calling(
     name: &str,
     calls: Calls,

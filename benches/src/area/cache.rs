@@ -76,7 +76,8 @@ fn cases(inputs: &Inputs) -> Vec<Case> {
     cases
 }
 
-/// Measures hits in a cache with a time to live. `quick_cache` is left out, because it has none.
+/// Measures hits in a cache with a time to live. `quick_cache` is left out, because it does not
+/// support expiry.
 fn hit_with_ttl(feed: &Feed) -> Case {
     let ttl = Duration::from_secs(3600);
     let capacity = feed.capacity as u64;
@@ -87,8 +88,8 @@ fn hit_with_ttl(feed: &Feed) -> Case {
     Timed::new("hit, with a ttl", feed.shared("voussoir", Work::Hit, ours), peers).into()
 }
 
-/// Measures `work` while both sides count reads and evictions in a Prometheus recorder. With
-/// `quick_cache`, the user has to maintain those counters.
+/// Measures `work` while our cache and `quick_cache` both count reads and evictions in a Prometheus
+/// recorder. With `quick_cache`, the user has to maintain those counters.
 fn with_metrics(name: &str, feed: &Feed, work: Work) -> Timed {
     recorder::install();
     let ours = Cache::builder(feed.capacity as u64).observer(observe::metrics("numbers"));
@@ -102,8 +103,8 @@ fn with_metrics(name: &str, feed: &Feed, work: Work) -> Timed {
     Timed::new(name, feed.shared("voussoir", work, ours), peers)
 }
 
-/// Measures churn in a small cache. In a large one, both sides mostly wait for memory, which hides
-/// part of the difference between them.
+/// Measures churn (inserting new keys into a full cache) in a small cache. In a large one, both our
+/// cache and `quick_cache` mostly wait for memory, which hides part of the difference between them.
 fn small_churn(feed: &Feed) -> [Case; 2] {
     let ours = feed.shared("voussoir", Work::Churn, Cache::new(feed.capacity as u64));
     let peers = vec![feed.shared("quick_cache", Work::Churn, Quick::new(feed.capacity))];
@@ -123,8 +124,9 @@ fn replace(feed: &Feed) -> Case {
     Timed::new("replace", ours, peers).single().into()
 }
 
-/// Measures calls that miss in a full cache and run a loader that takes no time. The rows therefore
-/// show what single flight and the insertion add to a query. Each peer has its own row.
+/// Measures calls that miss in a full cache and run a loader that takes no time. The results
+/// therefore show the overhead of deduplicating loads (single flight) and of inserting the value.
+/// Each competing crate has its own row in the results.
 fn blocking_loads(feed: &Feed) -> [Case; 2] {
     fn missing(name: &str, load: impl Fn(u64) -> bool + Send + Sync + 'static) -> Contestant {
         Contestant::each(name, move |_| load(new_key()))
@@ -144,7 +146,7 @@ fn blocking_loads(feed: &Feed) -> [Case; 2] {
     peers.map(|peer| against("blocking load", ours(), peer))
 }
 
-/// Like [`blocking_loads`], but on tokio. The times include one turn of the runtime.
+/// Like [`blocking_loads`], but on tokio. The times include one yield to the runtime.
 fn async_loads(feed: &Feed) -> [Case; 2] {
     let ours = || {
         let cache = feed.filled(Cache::new(feed.capacity as u64));
@@ -185,8 +187,9 @@ async fn async_query(key: u64) -> Result<u64, Infallible> {
     query(key)
 }
 
-/// Measures churn with weighted entries. This can cause contention, because our shards share one
-/// counter for their total weight, and each weighted insertion writes to it.
+/// Measures inserting new weighted entries into a full cache. This can cause contention, because
+/// our shards share one counter for their total weight, and each weighted insertion writes to that
+/// counter.
 fn weighted_churn(feed: &Feed) -> Case {
     let capacity = feed.capacity as u64 * u64::from(MEAN_WEIGHT);
     let ours = Cache::builder(capacity).weigher(|_, value: &u64| weight_of(*value).into());
@@ -209,9 +212,9 @@ fn weight_of(value: u64) -> u32 {
     1 + value as u32 % (2 * MEAN_WEIGHT - 1)
 }
 
-/// Computes the miss ratios for the "read-through" rows. A miss takes longer than a hit, so you
-/// need these ratios to interpret the times in those rows. The rows repeat their keys in a cycle,
-/// so we count the misses in the second cycle.
+/// Computes the miss ratios for the "read-through" benchmarks. A miss takes longer than a hit, so
+/// you need these ratios to interpret the measured times. Those benchmarks repeat their sequence of
+/// keys, so we count the misses in the second pass.
 fn read_through_misses(feed: &Feed) -> Case {
     fn of_second_cycle(cache: &impl Shared, keys: &[u64]) -> f64 {
         let is_missing = |key: &&u64| {
@@ -236,8 +239,8 @@ fn read_through_misses(feed: &Feed) -> Case {
 /// The traces that were recorded in running services.
 const SERVICES: [&str; 5] = ["oltp", "orm-busy", "scarab-recs", "w106", "web07"];
 
-/// Computes the mean miss ratio on the recorded traces that `counts` accepts, with caches for 1%,
-/// 5%, and 10% of the keys.
+/// Computes the mean miss ratio over the recorded traces for which `counts` returns `true`. Each
+/// trace is replayed with caches that hold 1%, 5%, and 10% of its keys.
 fn misses(name: &str, policy: &'static str, directory: &Path, counts: fn(&Trace) -> bool) -> Case {
     let directory = directory.to_owned();
     let traces = Arc::new(LazyLock::new(move || Trace::read_all(&directory)));
@@ -262,7 +265,7 @@ fn misses(name: &str, policy: &'static str, directory: &Path, counts: fn(&Trace)
     Computed { name: name.to_owned(), unit: Unit::Percent, ours, peers }.into()
 }
 
-/// The operation of a case.
+/// The cache operation that a benchmark measures.
 #[derive(Clone, Copy)]
 enum Work {
     /// Gets keys that are all present. They fill only 60% of the capacity, so that none is evicted.
@@ -281,8 +284,9 @@ trait Shared: Send + Sync + 'static {
     fn put(&self, key: u64);
 }
 
-/// The sequences of keys to request. A sequence must be long, and each burst must continue where
-/// the last one stopped. Otherwise, the cache would soon hold all requested keys, and never miss.
+/// The sequences of keys to request. A sequence must be long, and each timed batch of requests must
+/// continue where the previous batch stopped. Otherwise, the cache would soon hold all requested
+/// keys, and never miss.
 #[derive(Clone)]
 struct Feed {
     capacity: usize,

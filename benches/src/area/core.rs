@@ -1,4 +1,4 @@
-//! The clock, which most calls read.
+//! Benchmarks reading the clock, which most calls into the library do.
 
 use std::time::Instant;
 

@@ -1,8 +1,8 @@
 //! Placing keys on nodes, compared with `pingora-ketama`, `hashring`, `maglev`, `jumphash`, and
 //! `hrw-hash`.
 //!
-//! Keys have 16 bytes, and hashing them is included. Rings have 160 virtual nodes per node, as in
-//! pingora and nginx. Peers use `foldhash` if they accept a hasher.
+//! Keys have 16 bytes, and the timings include hashing them. Rings have 160 virtual nodes per node,
+//! as in pingora and nginx. The other crates use `foldhash` if they accept a hasher.
 
 use core::hash::{BuildHasher, Hash};
 use core::hint::black_box;

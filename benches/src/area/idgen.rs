@@ -1,4 +1,5 @@
-//! Ids, compared with `ferroid`, and their text, compared with `base62` and `sqids`.
+//! Compares our id generator with `ferroid`, and our text encodings of ids with `base62` and
+//! `sqids`.
 
 use core::hint::black_box;
 use core::time::Duration;
@@ -86,13 +87,13 @@ fn default_clocks() -> Timed {
     Timed::new("20-bit sequence, default clocks", ours(), wide_peers(clock))
 }
 
-/// Returns random ids, most of which have 11 digits.
+/// Returns random ids, most of which have 11 digits in base 62.
 fn numbers() -> Vec<u64> {
     let mut random = SplitMix::new(7);
     (0..4096).map(|_| random.below(1 << 63)).collect()
 }
 
-/// Creates a contestant that performs `operation` with one input after the other.
+/// Creates a contestant that cycles through `inputs`, and calls `operation` with each.
 fn over<T: Send + Sync + 'static>(
     name: &str,
     inputs: Vec<T>,

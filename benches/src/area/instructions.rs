@@ -1,7 +1,8 @@
 //! The number of instructions in some of the timed cases, as counted by Valgrind's callgrind.
 //!
-//! Unlike times, these counts do not depend on what else the machine does. They include the loop
-//! around the operation, and the counting allocator of this program.
+//! Unlike times, these counts do not depend on what else the machine does. They include the
+//! overhead of the loop around the operation, and of this program's allocator, which counts
+//! allocations.
 
 use std::fs;
 
@@ -14,7 +15,8 @@ use crate::inputs::Inputs;
 /// The benchmarks that count instructions.
 pub const AREA: Area = Area { name: "instructions", about: "counted by callgrind", cases };
 
-/// The cases to count. Each is compared with its first peer.
+/// The benchmark cases whose instructions are counted. Each compares voussoir with the first of the
+/// other crates in that case.
 const CASES: [fn() -> Timed; 3] =
     [ratelimit::with_metrics, ratelimit::denied_at_a_real_rate, || {
         tower::limited_request(&Inputs::FULL)
@@ -38,7 +40,8 @@ fn cases(inputs: &Inputs) -> Vec<Case> {
     CASES.into_iter().map(|case| case()).enumerate().map(row).collect()
 }
 
-/// Returns the instructions per operation of one contestant.
+/// Returns the number of instructions per operation for one contestant, which is voussoir or
+/// another crate.
 fn count(case: usize, contestant: usize) -> Result<f64, String> {
     let profile = tempfile::NamedTempFile::new().map_err(|error| error.to_string())?;
     let callgrind = [
@@ -56,7 +59,7 @@ fn count(case: usize, contestant: usize) -> Result<f64, String> {
     Ok(total / OPERATIONS as f64)
 }
 
-/// Runs one contestant, in the process that callgrind watches. Ours has the index 0.
+/// Runs one contestant, in the process that callgrind watches. Contestant 0 is voussoir.
 ///
 /// # Errors
 ///

@@ -16,8 +16,8 @@ use crate::inputs::Inputs;
 /// The benchmarks of clocks and coordinators.
 pub const AREA: Area = Area { name: "quorum", about: "causality and coordinators", cases };
 
-/// The number of clock pairs. There are enough that the branch predictor cannot learn their
-/// results.
+/// The number of clock pairs. It is large enough that the branch predictor cannot learn the results
+/// of comparing them.
 const PAIRS: usize = 64;
 
 fn cases(_: &Inputs) -> Vec<Case> {
@@ -53,7 +53,8 @@ impl Relation {
     }
 }
 
-/// Returns pairs of clocks with the same actors and this relation.
+/// Returns pairs of vector clocks. The two clocks of a pair have the same actors, and compare as
+/// `relation` says.
 fn pairs(actors: usize, relation: Relation) -> Vec<(Dots, Dots)> {
     let mut random = Random::seeded(actors as u64);
     let mut pair = || {
@@ -74,7 +75,7 @@ fn pairs(actors: usize, relation: Relation) -> Vec<(Dots, Dots)> {
     (0..PAIRS).map(|_| pair()).collect()
 }
 
-/// A vector clock of any crate.
+/// A common interface for the vector clocks of the compared crates.
 trait Vector: Clone + PartialOrd + Send + Sync + 'static {
     const NAME: &str;
     fn from_dots(dots: &Dots) -> Self;
@@ -213,13 +214,13 @@ fn merge(actors: usize) -> Timed {
     let ours = merging(actors, VectorClock::<u64>::merge);
     let peer = merging(actors, vclock::VClock::<u64, u64>::merge);
     let case = Timed::new(format!("merge, {actors} actors"), ours, vec![peer]).single();
-    // Count allocations only for three actors, because a clock with ten actors is stored on the
-    // heap.
+    // Count allocations only for three actors. A clock with ten actors is expected to allocate,
+    // because it is stored on the heap.
     if actors == 3 { case.allocations() } else { case }
 }
 
-/// Measures a clone followed by a merge. The merge of `crdts` consumes the other clock, so every
-/// contestant clones it first.
+/// Measures a clone followed by a merge. In the `crdts` crate, a merge consumes the other clock, so
+/// every contestant clones that clock first.
 fn clone_and_merge(actors: usize) -> Timed {
     fn contestant<P: Vector>(actors: usize) -> Contestant {
         merging::<P>(actors, |clock, other| clock.merge_owned(other.clone()))
@@ -300,7 +301,8 @@ fn merkle() -> Timed {
         span.count as u64
     });
 
-    // Use long bursts, so that cloning the tree once per burst hardly affects the result.
+    // Time at least 30 ms per round, so that cloning the tree once per round hardly affects the
+    // result.
     Timed::new("Merkle update", ours, Vec::new()).single().min_length(Duration::from_millis(30))
 }
 

@@ -71,11 +71,13 @@ enum Rule {
     /// A burst of 2^32 − 1 requests, then one per second. No key ever becomes idle, so no limiter
     /// can drop its state.
     Plenty,
-    /// The same burst, but a token returns within a millisecond. A bucket is nearly always full
-    /// again by its next request, like that of a client far below its limit. We evict such keys as
-    /// we go, while governor keeps them until its user cleans up, which is not measured.
+    /// The same burst, but a token is refilled within a millisecond. A key's bucket is nearly
+    /// always full again by its next request, as it would be for a client far below its limit. Our
+    /// limiter evicts such idle keys during the measured checks. governor keeps them until the
+    /// application runs a cleanup, which is not measured.
     ///
-    /// A much shorter time would flatter us, because hardly any key would stay in our tables.
+    /// A much shorter refill time would flatter us, because hardly any key would stay in our
+    /// tables.
     Refilled,
     /// One request per hour, which has already been used.
     UsedUp,
@@ -142,7 +144,8 @@ where
     rule.timed(format!("one key {}, {kind}", rule.verb()), ours, peers).floor(Floor::Lock).into()
 }
 
-/// Measures limiters without keys. The peers' versions need no lock.
+/// Measures limiters that have a single limit instead of one per key. In this case, the peers need
+/// no lock.
 fn direct(rule: Rule) -> Case {
     let ours = RateLimiter::single(rule.ours());
     let governor = governor::RateLimiter::direct(rule.governor());
@@ -276,8 +279,9 @@ fn algorithms() -> Vec<Case> {
     .into()
 }
 
-/// Measures a limiter with many keys, each of which has made a request before. governor has two
-/// stores, its default `DashMap` and a `HashMap` in a mutex. `S` is their hasher.
+/// Measures a limiter with many keys, each of which has made a request before. governor is measured
+/// with both of its stores: the default `DashMap`, and a `HashMap` in a mutex. `S` is the hasher
+/// for both.
 fn keyed<K, S>(kind: &str, requests: &Requests<K>, rule: Rule) -> Case
 where
     K: Clone + core::fmt::Debug + Eq + core::hash::Hash + Send + Sync + 'static,

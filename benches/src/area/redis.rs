@@ -80,7 +80,8 @@ const CHECK: usize = 0;
 const FLOOR: usize = 1;
 const THREE: usize = 2;
 
-/// The median times in nanoseconds, indexed by `CHECK`, `FLOOR`, and `THREE`.
+/// The median times per call, in nanoseconds. The indexes are `CHECK` for one limit, `FLOOR` for
+/// the minimal script, and `THREE` for three limits.
 #[derive(Debug)]
 struct Measured {
     trips: [f64; 3],

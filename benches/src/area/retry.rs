@@ -1,8 +1,8 @@
 //! Retries, compared with `backon`.
 //!
 //! Delays grow exponentially from 100 ms, with jitter, but retried calls do not actually sleep. A
-//! `Policy` has a timeout, so `backon` gets a deadline in the rows that use one. A `Policy` also
-//! has a retry budget, which `backon` does not offer.
+//! `Policy` has a timeout, so `backon` gets a deadline whenever it is compared with a `Policy`. A
+//! `Policy` also has a retry budget, which `backon` does not offer.
 
 use core::fmt;
 use core::hint::black_box;
@@ -41,7 +41,8 @@ fn backoff() -> Backoff {
     Backoff::exponential(BASE).cap(CAP).jitter()
 }
 
-/// Creates a contestant that takes the first 16 delays of one backoff sequence after another.
+/// Creates a benchmark contestant that repeatedly starts a new backoff sequence and takes its first
+/// 16 delays.
 fn sequences<D: Iterator<Item = Duration>>(
     name: &str,
     delays: impl Fn(u64) -> D + Send + Sync + 'static,

@@ -1,5 +1,6 @@
-//! Whole tasks of a service, each compared with the best combination of other crates. All crates
-//! use their default clocks and hashers.
+//! Benchmarks of complete tasks, such as a call with retries and a circuit breaker. Each compares
+//! voussoir with the best combination of other crates. All crates use their default clocks and
+//! hashers.
 
 pub(super) mod calls;
 mod lookup;

@@ -1,7 +1,7 @@
 //! Middleware, compared with that of `tower`, `tower_governor`, and `tower-resilience`.
 //!
-//! Each layer protects a service that responds immediately. The times include the service, so
-//! the floor of most rows is the service without a layer.
+//! Each layer wraps a service that responds immediately. The measured times include that service,
+//! so most benchmarks use the service alone as their lower bound (the floor).
 
 mod bulkhead;
 mod policy;
@@ -45,7 +45,7 @@ fn cases(inputs: &Inputs) -> Vec<Case> {
     cases
 }
 
-/// The client of all requests.
+/// The client address that requests have by default.
 const CLIENT: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 1);
 
 /// A limit that denies no request, with a burst of 2^32 − 1 requests and then one per second.
@@ -91,8 +91,9 @@ fn limited_ipv6_request(inputs: &Inputs) -> Timed {
     many_clients("limited request by IPv6 address, with headers", inputs, address)
 }
 
-/// Measures requests from many clients, with both layers' defaults and with headers. `address`
-/// turns random bits into a client's address.
+/// Measures requests from many clients through our rate limit layer and `tower_governor`'s. Both
+/// identify clients in their default way, and add rate limit headers. `address` turns random bits
+/// into a client's address.
 fn many_clients(name: &str, inputs: &Inputs, address: fn(u64) -> IpAddr) -> Timed {
     let clients = inputs.small as u64;
     let next_client = move || {
@@ -114,8 +115,9 @@ fn many_clients(name: &str, inputs: &Inputs, address: fn(u64) -> IpAddr) -> Time
     Timed::new(name, ours, peers).single()
 }
 
-/// Measures requests against a limit that is used up for an hour. The times include building each
-/// request, because both layers drop it.
+/// Measures requests that are denied, because the limit of one request per hour is used up. The
+/// times include building each request, because a layer drops a denied request, so it cannot be
+/// reused.
 fn refused_request() -> Timed {
     // Despite its name, `per_second` takes the number of seconds between two requests.
     let governor =

@@ -56,7 +56,7 @@ const LONGEST: usize = 8;
 /// The number of prefixes of each length.
 const PREFIXES: usize = 250;
 
-/// The strings, and what is built from them on first use.
+/// The benchmark's strings, and the data structures that are built from them on first use.
 struct Strings {
     list: Vec<Weighted>,
     directory: Option<PathBuf>,
@@ -160,7 +160,7 @@ impl Measured {
     }
 }
 
-/// Creates rows for the mean and the 99th percentile.
+/// Creates two benchmark cases, one for the mean latency and one for the 99th percentile.
 fn mean_and_p99(name: &str, ours: &Measured, peers: &[Measured]) -> [Case; 2] {
     let figures = |figure: fn(&Measured) -> Figure| peers.iter().map(figure).collect();
     [
@@ -185,9 +185,9 @@ fn texts<'a>(hits: impl Iterator<Item = Hit<'a>>) -> Vec<String> {
 /// Measures the mean time for 20,000 prefixes of 1 to 8 characters. With only a few hundred, the
 /// data would stay in the CPU's caches.
 ///
-/// The strings are created only after the timed rows have run. Creating them frees millions of
-/// memory blocks, and `malloc` would sort those during the first row that needs new memory, which
-/// would slow that row down.
+/// The strings are created lazily, after the timed benchmarks have run. Creating the strings frees
+/// millions of memory blocks, and `malloc` would sort those blocks during the first benchmark that
+/// needs new memory, which would slow that benchmark down.
 pub(super) fn ten_completions(inputs: &Inputs) -> Case {
     let inputs = inputs.clone();
     let measure = move || {
@@ -212,7 +212,8 @@ fn prefixes(strings: &Arc<Strings>, length: usize) -> [Case; 2] {
     mean_and_p99(&format!("prefix of {length}"), &all[0], &all[1..])
 }
 
-/// Returns our latency for prefixes of this length, followed by those of the peers.
+/// Returns the completion latencies for prefixes of this length: first for voussoir, and then for
+/// the libraries that it is compared with.
 fn completions(strings: &Arc<Strings>, length: usize) -> Vec<Measured> {
     let ours = strings
         .latency("voussoir", length, |strings, prefix| texts(strings.index().complete(prefix)));
@@ -381,8 +382,8 @@ fn typos(strings: &Arc<Strings>, errors: u8) -> Vec<Case> {
     cases
 }
 
-/// Returns the share of misspellings whose correction is in the dictionary but not among the best
-/// ten.
+/// Returns the percentage of misspellings whose correct word is not among the ten best suggestions.
+/// Misspellings of words that are not in the dictionary are ignored.
 fn not_found(directory: Option<&PathBuf>, fuzzy: Fuzzy) -> f64 {
     let words = read(directory, "english-words-phrases.tsv.zst");
     let pairs = directory

@@ -20,8 +20,8 @@ struct Options {
     /// Run only the cases whose name contains this text
     #[arg(long, value_name = "TEXT", default_value = "")]
     case: String,
-    /// Run a few short rounds, without servers and the largest tables, to check that everything
-    /// works
+    /// Run a few short rounds to check that everything works, skipping the cases that need servers
+    /// or the largest tables
     #[arg(long)]
     quick: bool,
     /// Like --quick, but also with tiny tables, whose figures mean nothing
@@ -33,13 +33,13 @@ struct Options {
     /// Compare hit ratios on the recorded cache traces in this directory
     #[arg(long, value_name = "DIR")]
     traces: Option<PathBuf>,
-    /// Use the recorded queries in this directory
+    /// Use the recorded search queries in this directory for the trie benchmarks
     #[arg(long, value_name = "DIR")]
     queries: Option<PathBuf>,
-    /// For the area `growth`: only print the memory of a table
+    /// Internal to the `growth` benchmarks: print the memory use of one table, and exit
     #[arg(long, hide = true, num_args = 2, value_names = ["TABLE", "KEYS"])]
     resident_bytes: Vec<String>,
-    /// For the area `instructions`: only run a contestant
+    /// Internal to the `instructions` benchmarks: run one implementation in one case, and exit
     #[arg(long, hide = true, num_args = 2, value_names = ["CASE", "CONTESTANT"])]
     run_contestant: Vec<usize>,
 }

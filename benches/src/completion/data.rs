@@ -63,8 +63,9 @@ pub fn made_up(count: usize) -> Vec<Weighted> {
     words.into_iter().collect()
 }
 
-/// Returns up to `count` prefixes with the given number of characters. Each string is chosen with a
-/// probability proportional to the square root of its weight, as in research on autocompletion.
+/// Returns up to `count` prefixes of `strings`, each `characters` characters long. As in research
+/// on autocompletion, a string is chosen with a probability that is proportional to the square root
+/// of its weight.
 pub fn prefixes(strings: &[Weighted], characters: usize, count: usize) -> Vec<String> {
     let mut random = SplitMix::new(characters as u64 + 1);
     let mut total = 0.0;

@@ -13,10 +13,10 @@ pub struct Latency {
     pub p99: f64,
 }
 
-/// How often each query is timed, after a first round that is not counted.
+/// How many times each query is timed after the warm-up round.
 const ROUNDS: usize = 7;
 
-/// The time limit for all queries of one contestant.
+/// The time limit for measuring all queries with one implementation.
 const MAX_TIME: Duration = Duration::from_secs(2);
 
 /// Runs all `queries` several times and takes the median time of each.
@@ -31,8 +31,8 @@ pub fn measure<T>(queries: &[String], query: impl Fn(&str) -> T) -> Latency {
             let start = Instant::now();
             black_box(query(black_box(text)));
             let time = start.elapsed().as_nanos() as f64;
-            // Discard the first round because of its cold caches, unless the query takes more than
-            // a millisecond, in which case they do not matter.
+            // Discard the first round's times, because the caches are still cold. Keep times above
+            // a millisecond, where cold caches make little difference.
             if round > 0 || time > 1e6 {
                 times.push(time);
             }

@@ -1,4 +1,5 @@
-//! Wrappers for the peers that have no top-ten query of their own.
+//! Wrappers that find the top ten completions with competing data structures that have no such
+//! query of their own.
 
 use alloc::collections::BinaryHeap;
 use core::cmp::Reverse;
@@ -39,7 +40,7 @@ pub fn sorted_top(strings: &[Weighted], prefix: &str) -> Vec<(u64, String)> {
     best.into_sorted()
 }
 
-/// Builds a map of `fst` from sorted strings.
+/// Builds an `fst::Map` from sorted strings.
 ///
 /// # Panics
 ///

@@ -16,8 +16,8 @@ pub fn run(area: &Area, inputs: &Inputs, plan: Plan, part: &str) -> Vec<Row> {
     let mut measurements: Vec<Measurement> = Vec::new();
     for _ in 0..plan.builds {
         drop(core::mem::take(&mut cases));
-        // Keep a random amount of memory allocated, so that the next build lands at different
-        // addresses.
+        // Keep a random amount of memory allocated, so that the cases are built at different
+        // addresses in each iteration.
         padding.extend((0..random.below(64)).map(|_| vec![1_u8; 1 << 14]));
         cases = (area.cases)(inputs);
         cases.retain(|case| case.name().contains(part));
@@ -77,8 +77,9 @@ fn timed(cases: &[Case]) -> impl Iterator<Item = &Timed> {
     cases.iter().filter_map(|case| if let Case::Timed(case) = case { Some(case) } else { None })
 }
 
-/// Returns the lanes to measure. For each case and number of threads, they are the floor if there
-/// is one, our contestant, and the peers.
+/// Returns the lanes to measure, where a lane is one contestant with one number of threads. For
+/// each case and number of threads, the order is: the baseline (`floor`) if there is one, our
+/// contestant, and the competitors.
 fn lanes<'a>(cases: &'a [Case], floors: &'a [Contestant], plan: Plan) -> Vec<Lane<'a>> {
     let mut floors = floors.iter();
     let mut lanes = Vec::new();
@@ -127,8 +128,8 @@ fn timed_row(
     Row { floor, invalid, ..Row::new(area.name, timed_name(case, threads), unit, ours, figures) }
 }
 
-/// Computes a case's row. If a figure cannot be measured, this prints the reason and leaves the
-/// figure out, or the whole row if the figure is ours.
+/// Computes a case's row. If a competitor's figure cannot be measured, prints the reason and leaves
+/// that figure out. If voussoir's figure cannot be measured, leaves out the whole row.
 fn computed_row(area: &Area, case: &Computed) -> Option<Row> {
     let compute = |figure: &Figure| match (figure.compute)() {
         Ok(value) if !value.is_nan() => Some(value),
@@ -177,7 +178,7 @@ mod tests {
     use crate::harness::report::Report;
 
     #[test]
-    fn what_cannot_be_measured_is_never_printed_as_a_number() {
+    fn a_failed_measurement_is_left_out_of_the_report_instead_of_printed_as_nan() {
         let area = Area {
             name: "area",
             about: "",
@@ -198,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn an_allocation_in_every_second_operation_counts_half() {
+    fn allocating_in_every_second_operation_gives_half_an_allocation_per_operation() {
         let contestant = Contestant::each("boxes", |index| {
             index % 2 == 0 || *core::hint::black_box(Box::new(index)) == index
         });

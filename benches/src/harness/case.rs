@@ -110,7 +110,8 @@ pub struct Timed {
     /// The answer that every operation must give. Without this check, we could time the wrong code
     /// path, for example if a limiter started to deny requests.
     pub answer: bool,
-    /// The basic operation that any implementation has to perform, as a lower bound.
+    /// The basic operation that any implementation has to perform. Its time is a lower bound for
+    /// the contestants' times.
     pub floor: Option<Floor>,
     /// Whether to add a row that shows the allocations per operation.
     pub allocations: bool,
@@ -176,7 +177,8 @@ impl Timed {
     }
 }
 
-/// A figure that is computed once per run, such as memory use or the balance of a placement.
+/// A figure that is computed once per run, such as memory use or how evenly a hash ring spreads its
+/// keys.
 #[derive(Debug)]
 pub struct Computed {
     /// The name of its row.
@@ -190,8 +192,8 @@ pub struct Computed {
 }
 
 impl Computed {
-    /// Creates a case with one peer. `measure` runs once, and returns our figure and that of the
-    /// peer, so that it can measure both alternately.
+    /// Creates a case with one peer. `measure` runs once and returns both figures, ours first, so
+    /// it can alternate between the two implementations while it measures.
     pub fn pair(
         name: impl Into<String>,
         unit: Unit,
@@ -232,7 +234,8 @@ impl Figure {
         Self { name: name.into(), compute: Box::new(move || Ok(compute())) }
     }
 
-    /// Creates a figure for the bytes that `build` allocates and keeps, per entry.
+    /// Creates a figure for the memory per entry: the bytes that `build` allocates and keeps,
+    /// divided by `entries`.
     pub fn memory<T>(
         name: impl Into<String>,
         entries: usize,
@@ -253,7 +256,7 @@ impl fmt::Debug for Figure {
     }
 }
 
-/// A case of an area.
+/// One benchmark in an area, such as `ratelimit`.
 #[derive(Debug)]
 pub enum Case {
     /// A task that is timed.
@@ -263,7 +266,7 @@ pub enum Case {
 }
 
 impl Case {
-    /// Returns the name of the case, with which the names of its rows start.
+    /// Returns the name of the case. The names of the case's rows start with this name.
     pub fn name(&self) -> &str {
         match self {
             Self::Timed(case) => &case.name,

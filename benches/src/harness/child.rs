@@ -1,11 +1,11 @@
-//! Runs the scoreboard again, for measurements that need a process of their own.
+//! Starts the `scoreboard` program as its own child, for measurements that need a separate process.
 
 use std::env::current_exe;
 use std::ffi::OsString;
 use std::process::Command;
 
-/// Runs this program with `arguments`, and returns what it prints. `wrapper` is a command that
-/// starts the program, or empty.
+/// Runs this program with `arguments`, and returns what it prints. If `wrapper` is not empty, its
+/// words go before the program's path on the command line.
 ///
 /// # Errors
 ///

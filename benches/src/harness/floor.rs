@@ -16,17 +16,18 @@ pub enum Floor {
     Load,
     /// Performs one `fetch_add`.
     FetchAdd,
-    /// Loads a word and replaces it with a compare-exchange loop.
+    /// Updates an `AtomicU64` with a compare-exchange loop.
     Cas,
     /// Calls `Instant::now`.
     Instant,
     /// Calls `SystemTime::now`.
     SystemTime,
-    /// Calls `Instant::now` and replaces a word.
+    /// Calls `Instant::now`, and updates an `AtomicU64` with a compare-exchange loop.
     InstantCas,
-    /// Adds one under an uncontended `parking_lot` lock.
+    /// Increments a counter under an uncontended `parking_lot` lock.
     Lock,
-    /// Runs another contestant, for tasks that consist of more than one basic operation.
+    /// Runs the contestant that this function creates. Use it for tasks that need more than one
+    /// basic operation.
     Custom(fn() -> Contestant),
 }
 

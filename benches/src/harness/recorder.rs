@@ -1,10 +1,10 @@
-//! The `metrics` recorder for the cases that report metrics.
+//! The `metrics` recorder for the benchmarks that report metrics.
 
 use std::sync::Once;
 
 use metrics_exporter_prometheus::PrometheusBuilder;
 
-/// Installs a Prometheus recorder for the whole process, unless an earlier case has done so.
+/// Installs a Prometheus recorder for the whole process, unless an earlier benchmark has done so.
 ///
 /// # Panics
 ///

@@ -4,10 +4,10 @@ use core::fmt::{self, Display, Formatter};
 
 use super::row::Row;
 
-/// The width of the column of cases.
+/// The width, in characters, of the column that names each benchmark case.
 const CASE: usize = 48;
 
-/// The rows of an area as a table.
+/// A table with the results of one benchmark area, such as `trie`.
 #[derive(Debug)]
 pub struct Report<'a> {
     /// The heading.
@@ -69,10 +69,12 @@ fn line(f: &mut Formatter<'_>, row: &Row) -> fmt::Result {
     writeln!(f, "  {:<CASE$} {}", "", others.join(" · "))
 }
 
-/// Formats a figure with three significant digits; the measurement is not more precise.
+/// Formats a figure with about three significant digits, such as `9.62` or `22.3`, because the
+/// measurements are no more precise than that. Digits before the decimal point are all kept.
 pub fn number(figure: f64) -> String {
     match figure.abs() {
-        // A row without peers has NaN as its best figure, so leave that cell empty.
+        // If a row has no other crate to compare with, its best competing figure is NaN. Leave that
+        // cell empty.
         size if size.is_nan() => String::new(),
         size if size >= 100.0 => format!("{figure:.0}"),
         size if size >= 10.0 => format!("{figure:.1}"),
@@ -85,7 +87,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn numbers_have_three_digits() {
+    fn figures_are_formatted_with_about_three_significant_digits() {
         assert_eq!([0.277, 9.62, 22.34, 1904.2].map(number), ["0.28", "9.62", "22.3", "1904"]);
     }
 }

@@ -1,9 +1,9 @@
 //! Times contestants in interleaved rounds.
 //!
 //! In every round, each contestant runs one short burst. Other load on the machine therefore
-//! affects all of them alike, and the median ignores the rounds that were disturbed. Because the
-//! position in memory can make a contestant twice as slow as an identical one, the scoreboard also
-//! rebuilds all of them several times.
+//! affects all contestants alike, and the median ignores the rounds that were disturbed. The
+//! scoreboard also recreates the contestants several times, because a contestant's position in
+//! memory can make it twice as slow as an identical one.
 
 use core::hint::spin_loop;
 use core::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -27,7 +27,7 @@ fn least(threads: usize) -> usize {
     if threads == 1 { 1 } else { PIECES }
 }
 
-/// How much is measured.
+/// How many measurements to take, and how long each one lasts.
 #[derive(Clone, Copy, Debug)]
 pub struct Plan {
     /// How many times the contestants are built.
@@ -79,7 +79,7 @@ impl Measurement {
         sorted.get(sorted.len() / 2).copied().unwrap_or(f64::NAN)
     }
 
-    /// Adds the measurements of another build.
+    /// Adds the measurements that were taken with another instance of the same contestant.
     pub fn extend(&mut self, other: Self) {
         self.rates.extend(other.rates);
         self.wrong |= other.wrong;
@@ -98,8 +98,8 @@ impl<'a> Lane<'a> {
         self.measurement
     }
 
-    /// Finds the number of operations that fill a burst. Takes the fastest of three attempts,
-    /// because an interrupted one would make all bursts too short.
+    /// Finds how many operations a burst needs in order to last for `self.length`. Uses the fastest
+    /// of three trial bursts, because an interrupted trial would make all later bursts too short.
     #[expect(clippy::cast_sign_loss, reason = "rates and lengths are positive")]
     fn calibrate(&mut self) {
         loop {
@@ -144,7 +144,9 @@ impl<'a> Lane<'a> {
         self.contestant.run(span) == if self.answer { span.count as u64 } else { 0 }
     }
 
-    /// Runs the operations on several threads that start at the same time.
+    /// Runs `count` operations on each of several threads that start at the same time. Returns
+    /// their combined rate, and whether all answers were right. The first thread to finish stops
+    /// the others.
     fn together(&self, first: usize, count: usize) -> (f64, bool) {
         let cpus = core_affinity::get_core_ids().unwrap_or_default();
         let waiting = AtomicUsize::new(self.threads);
@@ -196,8 +198,8 @@ pub fn cpu_time() -> Duration {
     Duration::new(time.tv_sec as u64, time.tv_nsec as u32)
 }
 
-/// Runs two tasks alternately, and returns their CPU time in nanoseconds in the round with the
-/// median ratio.
+/// Runs two tasks alternately, and returns the CPU time of each in nanoseconds. The times come from
+/// the round in which the ratio between the two tasks is the median.
 pub fn in_turns(rounds: usize, tasks: [&dyn Fn(); 2]) -> [f64; 2] {
     let round = |round: usize| {
         let mut times = [0.0; 2];
@@ -248,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn bursts_continue_where_the_last_one_ended() {
+    fn each_burst_continues_at_the_operation_index_where_the_previous_burst_ended() {
         let next = AtomicUsize::new(0);
         let contestant = Contestant::each("in order", move |index| {
             next.fetch_add(1, Ordering::Relaxed) == index

@@ -1,4 +1,5 @@
-//! The rows of the scoreboard, and the file they are written to.
+//! The rows of the table of benchmark results (the scoreboard), and the JSON file they are written
+//! to.
 
 use alloc::collections::BTreeMap;
 use std::fs;
@@ -60,7 +61,7 @@ impl Unit {
         }
     }
 
-    /// Returns whether more is better.
+    /// Returns whether a higher value is better in this unit.
     pub fn is_rate(self) -> bool {
         matches!(
             self,
@@ -77,30 +78,31 @@ impl Unit {
 /// One row of the scoreboard. Its fields are written to the JSON file under the same names.
 #[derive(Clone, Debug, Serialize)]
 pub struct Row {
-    /// The area.
+    /// The name of the group of benchmarks, such as `retry`.
     pub area: &'static str,
-    /// The task.
+    /// The name of the benchmark, such as `first attempt succeeds`.
     pub case: String,
     /// The unit of the figures.
     pub unit: Unit,
-    /// Our figure.
+    /// voussoir's result.
     pub ours: f64,
-    /// The best peer's figure. It is null in the file if there is no peer.
+    /// The best result among the peers, which are the implementations that we compare with. It is
+    /// null in the JSON file if there is no peer.
     pub best: f64,
     /// The name of the best peer.
     pub peer: String,
     /// `ours / best`, or null if there is no peer or the best is zero.
     pub ratio: Option<f64>,
-    /// The floor, which is a lower bound for any implementation.
+    /// The result for the least work that any implementation must do, such as reading a clock.
     pub floor: Option<f64>,
     /// The goal that was set before the measurement.
     pub bar: String,
-    /// Whether the goal is met, or null if there is none.
+    /// Whether the goal in `bar` is met, or null if there is no goal.
     pub met: Option<bool>,
-    /// The figures of all peers.
+    /// The result of each peer, by name. Peers that are listed in `invalid` are left out.
     pub all: BTreeMap<String, f64>,
-    /// The contestants that gave wrong answers, which means that their times are for the wrong code
-    /// path.
+    /// The names of the implementations that gave wrong answers. Their times are invalid, because
+    /// they measure the wrong code path.
     #[serde(skip)]
     pub invalid: Vec<String>,
 }
@@ -134,7 +136,7 @@ impl Row {
     }
 }
 
-/// The content of the file.
+/// The content of the JSON results file.
 #[derive(Debug, Serialize)]
 struct File<'a> {
     machine: &'a str,
@@ -171,7 +173,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_file_has_exactly_the_documented_fields() {
+    fn the_json_results_file_has_exactly_the_documented_fields() {
         let peers = vec![("a".to_owned(), 4.0), ("b".to_owned(), 2.0)];
         let row = Row::new("core", "map".to_owned(), Unit::NanosPerOperation, 1.0, peers);
         assert_eq!(
@@ -185,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn units_have_the_same_text_in_the_table_and_in_the_file() {
+    fn units_have_the_same_text_in_the_table_and_in_the_json_file() {
         for unit in [
             Unit::NanosPerOperation,
             Unit::MegaOperationsPerSecond,

@@ -1,4 +1,4 @@
-//! Draws the hit ratio over the size of the cache, with one panel for each trace.
+//! Plots the hit ratio against the cache size, with one panel for each trace.
 
 use core::fmt::Write as _;
 

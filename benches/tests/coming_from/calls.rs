@@ -74,7 +74,7 @@ fn delays(max_attempts: u32, class: ErrorClass) -> Vec<Duration> {
 }
 
 #[test]
-fn retries_stop_as_in_backon() {
+fn retries_stop_after_the_same_attempt_as_with_the_backon_crate() {
     let theirs = |options: ExponentialBuilder, is_transient| {
         let mut delays = Vec::new();
         let call = (|| FAILURE).retry(options).sleep(|_| {}).when(|()| is_transient);
@@ -95,7 +95,7 @@ fn retries_stop_as_in_backon() {
 }
 
 #[test]
-fn a_plain_retry_ends_as_in_backon() {
+fn retry_call_if_has_the_same_delays_and_result_as_the_backon_crate() {
     for is_transient in [true, false] {
         let mut theirs = Vec::new();
         let options = ExponentialBuilder::new().with_min_delay(MS).with_max_times(2);
@@ -113,7 +113,7 @@ fn a_plain_retry_ends_as_in_backon() {
 }
 
 #[tokio::test]
-async fn a_refusal_extends_the_delay_like_backons_adjust() {
+async fn retry_after_extends_the_delay_like_adjust_in_the_backon_crate() {
     let mut theirs = Vec::new();
     let call = (async || FAILURE).retry(ExponentialBuilder::new()).sleep(|_| ready(()));
     let call = call.adjust(|(), delay| Some(delay? + 2 * SECOND));
@@ -122,7 +122,7 @@ async fn a_refusal_extends_the_delay_like_backons_adjust() {
 }
 
 #[tokio::test]
-async fn retries_stop_as_in_tokio_retry() {
+async fn retries_stop_after_the_same_attempt_as_with_the_tokio_retry_crate() {
     let calls = Cell::new(0);
     let action = || ready(Err::<(), u32>(calls.replace(calls.get() + 1)));
     let strategy = || FixedInterval::new(MS).take(2);
@@ -156,7 +156,7 @@ fn admitted<R>(pattern: &str, call: impl Fn(&dyn Fn() -> Result<(), ()>) -> R) -
 }
 
 #[test]
-fn consecutive_failures_open_the_breaker_as_in_failsafe() {
+fn consecutive_failures_open_the_breaker_as_with_the_failsafe_crate() {
     for (pattern, expected) in [("xxxx.", 1000), ("..xxxxx", 7)] {
         let rule = failure_policy::consecutive_failures(5, backoff::constant(HOUR));
         let theirs = failsafe::Config::new().failure_policy(rule).build();
@@ -170,7 +170,7 @@ fn consecutive_failures_open_the_breaker_as_in_failsafe() {
 }
 
 #[test]
-fn unlike_failsafe_the_failure_rate_applies_during_the_first_window() {
+fn unlike_with_the_failsafe_crate_the_failure_rate_applies_during_the_first_window() {
     for (pattern, expected) in [(".........x", (1000, 1000)), (".x", (1000, 6)), ("x", (3, 3))] {
         let window = 60 * SECOND;
         let open = || backoff::constant(HOUR);
@@ -197,7 +197,7 @@ impl failsafe::Instrument for Closings {
 }
 
 #[test]
-fn one_successful_probe_closes_the_breaker_as_in_failsafe() {
+fn one_successful_probe_closes_the_breaker_as_with_the_failsafe_crate() {
     let rule = failure_policy::consecutive_failures(5, backoff::constant(SECOND));
     let closings: [Arc<AtomicU32>; 2] = Default::default();
     let [instrument, counter] = closings.clone();
@@ -224,7 +224,7 @@ fn one_successful_probe_closes_the_breaker_as_in_failsafe() {
 }
 
 #[tokio::test]
-async fn recloser_opens_one_call_later() {
+async fn the_recloser_crate_opens_one_call_later_than_our_breaker() {
     for (pattern, is_failure, expected) in
         [("..x", true, (1000, 1000)), ("xx.x", true, (101, 100)), ("x", false, (1000, 1000))]
     {
@@ -249,7 +249,7 @@ async fn recloser_opens_one_call_later() {
 }
 
 #[test]
-fn an_outage_after_a_healthy_time_opens_the_breaker_no_later_than_recloser() {
+fn an_outage_after_healthy_calls_opens_the_breaker_no_later_than_the_recloser_crate() {
     for calls_per_second in [1, 20, 1_000, 10_000] {
         let clock = ManualClock::new();
         let theirs = Recloser::custom().error_rate(0.5).closed_len(100).open_wait(HOUR).build();
@@ -274,7 +274,7 @@ fn an_outage_after_a_healthy_time_opens_the_breaker_no_later_than_recloser() {
 }
 
 #[test]
-fn failed_trials_double_the_open_time_as_in_recloser() {
+fn failed_probes_double_the_open_time_as_with_the_recloser_crate() {
     let theirs = Recloser::custom().closed_len(4).half_open_len(10).open_wait(2 * SECOND);
     let theirs = theirs.open_wait_strategy(|failures, first| first * 2_u32.pow(failures)).build();
     let ours = CircuitBreaker::builder().failure_rate(0.5).min_calls(4).half_open_calls(10);

@@ -23,7 +23,7 @@ const HOUR: Duration = Duration::from_secs(3600);
 const BUCKET: TokenBucket = TokenBucket::new(1, HOUR).burst(5);
 
 #[test]
-fn decisions_are_those_of_governor() {
+fn rate_limit_decisions_match_the_governor_crate() {
     let quota = Quota::with_period(HOUR).unwrap().allow_burst(NonZeroU32::new(5).unwrap());
     let fake = FakeRelativeClock::default();
     let manual = ManualClock::new();
@@ -61,7 +61,7 @@ fn decisions_are_those_of_governor() {
 }
 
 #[tokio::test]
-async fn callers_wait_as_with_governor() {
+async fn until_ready_waits_as_with_the_governor_crate() {
     const INTERVAL: Duration = Duration::from_millis(30);
     async fn waits(call: impl AsyncFn()) -> bool {
         let start = Instant::now();
@@ -123,8 +123,8 @@ async fn answers(app: Router) -> Vec<(u16, [Option<HeaderValue>; 2], Bytes)> {
         let response = app.clone().oneshot(request.body(Body::empty()).unwrap()).await;
         let (mut head, body) = response.unwrap().into_parts();
 
-        // Ignore these headers for `GET`, which has no limit, because only voussoir sends them
-        // there.
+        // Ignore the rate limit headers for `GET` requests. These requests are not limited, so
+        // `tower_governor` omits the headers, whereas voussoir sends them.
         let headers = ["x-ratelimit-limit", "x-ratelimit-remaining"]
             .map(|name| head.headers.remove(name).filter(|_| method != "GET"));
         answers.push((head.status.as_u16(), headers, to_bytes(body, 99).await.unwrap()));
@@ -133,7 +133,7 @@ async fn answers(app: Router) -> Vec<(u16, [Option<HeaderValue>; 2], Bytes)> {
 }
 
 #[tokio::test]
-async fn responses_are_those_of_tower_governor() {
+async fn rate_limit_layer_responses_match_the_tower_governor_crate() {
     let limiter = || RateLimiter::new(BUCKET);
     let global = RateLimitLayer::by_key(limiter(), |_| Some("all".into()));
     let by_address =

@@ -1,4 +1,5 @@
-//! Sets `cfg(loom)` for this package only. With `RUSTFLAGS`, it would also change the dependencies.
+//! Sets `cfg(loom)` for this package only. Setting it with `RUSTFLAGS` would also affect the
+//! dependencies.
 
 fn main() {
     println!("cargo::rustc-cfg=loom");

@@ -21,7 +21,7 @@ pub struct Elements {
 
 #[wasm_bindgen]
 impl Elements {
-    /// Opens the index that `prepare` has saved.
+    /// Opens the index that the `prepare` binary has saved.
     #[wasm_bindgen(constructor)]
     pub fn new(saved_index: Vec<u8>) -> Result<Self, JsError> {
         // Without this hook, the console would not show the message of a panic.

@@ -2,7 +2,7 @@ use salvo::http::StatusCode;
 use salvo::{Depot, FlowCtrl, Handler, Request, Response, async_trait};
 use voussoir::tower::{RateLimitLayer, RequestHead};
 
-/// Use it as `Service::new(router).hoop(RateLimit(limits))`.
+/// Rate limiting middleware for Salvo. Add it with `Service::new(router).hoop(RateLimit(limits))`.
 pub struct RateLimit(pub RateLimitLayer);
 
 #[async_trait]

@@ -1,4 +1,5 @@
-//! Runs each recipe in a real server, and sends the same requests to all of them.
+//! Runs the rate limiting middleware for each web framework in a real server, and sends the same
+//! requests to all of the servers.
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -16,7 +17,7 @@ const PROXY: &str = "127.0.0.1";
 const STRANGER: &str = "127.0.0.2";
 
 #[tokio::test]
-async fn actix_web() {
+async fn the_actix_web_recipe_limits_requests() {
     use actix_web::{App, HttpServer, web};
 
     static HANDLED: AtomicU32 = AtomicU32::new(0);
@@ -32,7 +33,7 @@ async fn actix_web() {
 }
 
 #[tokio::test]
-async fn poem() {
+async fn the_poem_recipe_limits_requests() {
     use poem::{Route, Server, endpoint::make_sync, listener::TcpAcceptor};
 
     static HANDLED: AtomicU32 = AtomicU32::new(0);
@@ -46,7 +47,7 @@ async fn poem() {
 }
 
 #[tokio::test]
-async fn salvo() {
+async fn the_salvo_recipe_limits_requests() {
     use salvo::{Router, Server, Service, conn::tcp::TcpAcceptor, handler};
 
     static HANDLED: AtomicU32 = AtomicU32::new(0);
@@ -65,7 +66,7 @@ async fn salvo() {
 }
 
 #[tokio::test]
-async fn rocket() {
+async fn the_rocket_recipe_limits_requests() {
     use rocket::{Config, config::LogLevel, fairing::AdHoc};
 
     static HANDLED: AtomicU32 = AtomicU32::new(0);
@@ -89,7 +90,8 @@ async fn rocket() {
     limits_requests(address.await.unwrap(), &HANDLED).await;
 }
 
-/// Returns limits whose clock stands still. All paths except `/spaced` use the `login` plan.
+/// Returns a rate limit layer whose clock stands still. All paths except `/spaced` use the `login`
+/// plan.
 fn limits() -> RateLimitLayer {
     let plan = |name: &str, limit: &str| Plan::new(name, limit.parse::<Limit>().unwrap());
     let limiter = RateLimiter::builder(plan("login", "2/min"))
@@ -108,8 +110,9 @@ fn handle(handled: &AtomicU32) -> &'static str {
 }
 
 async fn limits_requests(server: SocketAddr, handled: &AtomicU32) {
-    // Each request forges a different address, which must not get it a new limit. The proxy adds
-    // the real address, either on the same header line or on a new one.
+    // Each request forges a different client address in `X-Forwarded-For`, which must not give the
+    // client a fresh limit. The proxy adds the real address, either on the same header line or on a
+    // new one.
     for (peer, appended) in
         [(STRANGER, ""), (PROXY, ", 203.0.113.7"), (PROXY, "\r\nX-Forwarded-For: 203.0.113.8")]
     {

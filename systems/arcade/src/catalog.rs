@@ -11,9 +11,10 @@ pub(crate) struct Entry {
     /// The system's name, which also names its host, its cluster, and its data directory.
     pub(crate) name: &'static str,
     pub(crate) title: &'static str,
-    /// The port that the system also uses when it runs alone.
+    /// The system's port, which is the same as when the system runs outside the arcade.
     pub(crate) port: u16,
-    /// The path that the page's demo traffic requests. It needs no account and changes nothing.
+    /// The path that the arcade page requests to generate demo traffic. A request for this path
+    /// needs no account and changes nothing.
     pub(crate) visit: &'static str,
     pub(crate) main: fn() -> ExitCode,
 }

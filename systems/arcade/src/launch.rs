@@ -20,9 +20,9 @@ pub(crate) struct Launch {
     /// The environment variables. Secrets are passed this way, because every user of the machine
     /// can read a process's command line.
     environment: Vec<(String, String)>,
-    /// The names of the variables that select the system's database and Redis, such as
-    /// `CHAT_STORE`. They are removed from the environment, so that the system does not write demo
-    /// data to the servers that it uses outside the arcade.
+    /// The names of the environment variables that select the system's database and Redis server,
+    /// such as `CHAT_STORE`. We remove them from the system's environment, so that it does not
+    /// write demo data to servers that were configured for use outside the arcade.
     server_variables: [String; 2],
 }
 
@@ -89,12 +89,13 @@ impl Launch {
         command
     }
 
-    /// Returns the name of the option that sets the address in an error such as
-    /// `cannot listen on 127.0.0.1:7100: …`, or `None` for any other error.
+    /// Given an error such as `cannot listen on 127.0.0.1:7100: …`, returns the name of the option
+    /// that sets this address. Returns `None` for any other error.
     pub(crate) fn option_of(&self, error: &str) -> Option<&'static str> {
         let (address, _) = error.strip_prefix("cannot listen on ")?.split_once(": ")?;
-        // Apart from its HTTP port, a system only listens on its `--resp` port for Redis clients,
-        // and on ports that are derived from that one.
+        // If the address is not the HTTP address (`--listen`), it must come from `--resp`. A
+        // system's only other ports are the `--resp` port for Redis clients, and ports that are
+        // derived from it.
         Some(if self.options.contains(&format!("listen={address}")) { "listen" } else { "resp" })
     }
 }

@@ -1,6 +1,6 @@
 //! All example systems behind one gateway.
 //!
-//! This program contains all systems. It runs the gateway in its own process, and starts a copy of
+//! This program contains all systems. It runs the gateway in the main process, and starts a copy of
 //! itself for each of the other systems, so that one system can crash without affecting the rest.
 //!
 //! | module | task |
@@ -71,8 +71,8 @@ async fn run(options: &Options) -> Result<(), Error> {
     let secrets = Secrets::open(&options.directory().join("secrets"))?;
     let gateway = routing::start(options, &secrets).await?;
 
-    // The gateway runs in this process, so join the arcade here to make the gateway's pages link
-    // back to it.
+    // The gateway runs in this process, so call `join` here to make the gateway's pages link back
+    // to the arcade.
     common::arcade::join(common::arcade::Arcade { address: gateway.address(), ticket_token: None });
 
     let mut systems = Vec::new();

@@ -1,4 +1,4 @@
-//! The page, the events that keep it up to date, and its buttons.
+//! Serves the arcade's web page, streams live updates to it, and handles its buttons.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

@@ -1,5 +1,5 @@
-//! Configures and starts the gateway. It has a host and a cluster for each system, but no
-//! upstreams, because the systems register themselves.
+//! Configures and starts the gateway. Its configuration has a host and a cluster for each system,
+//! but no upstreams, because the systems register themselves.
 
 use std::fmt::Write;
 
@@ -59,8 +59,8 @@ pub(crate) fn cluster_url(gateway: &Gateway, name: &str) -> String {
     format!("http://{}/services/{name}", gateway.console_address())
 }
 
-/// Returns the URL at which other systems call the system `name`. It selects the system by path,
-/// because the callers cannot resolve `NAME.localhost`.
+/// Returns the URL at which other systems call the system `name`. The URL has the name in its path
+/// instead of its host, because the callers cannot resolve `NAME.localhost`.
 pub(crate) fn path_url(gateway: &Gateway, name: &str) -> String {
     format!("http://{}/{name}", gateway.address())
 }

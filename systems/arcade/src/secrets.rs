@@ -1,5 +1,5 @@
-//! The demo password and the tokens. The first start stores each of them in a file, because the
-//! systems persist some of them, so they must stay the same after a restart.
+//! The demo password and the tokens. They must stay the same after a restart, because the systems
+//! persist some of them. The first start therefore stores each secret in a file.
 
 use std::collections::BTreeMap;
 use std::io::Write;
@@ -17,14 +17,17 @@ pub(crate) struct Secrets {
     pub(crate) password: String,
     /// The API key for the systems that have no accounts.
     pub(crate) api_key: String,
-    /// The token for the page's buttons and the gateway's console.
+    /// The token that authorizes the buttons on the arcade's web page, and access to the gateway's
+    /// console.
     pub(crate) operator: String,
     /// The tokens with which one system calls another, keyed by the caller's name.
     pub(crate) callers: BTreeMap<&'static str, String>,
-    /// The registration token for each cluster. If all clusters shared one token, a system could
-    /// register in another system's cluster and receive its requests.
+    /// For each of the gateway's clusters, the token with which a system registers there. If all
+    /// clusters shared one token, a system could register in another system's cluster and receive
+    /// that system's requests.
     pub(crate) clusters: BTreeMap<&'static str, String>,
-    /// The token with which the arcade asks for tickets, for each system that has accounts.
+    /// For each system that has accounts, the token with which the arcade requests single sign-on
+    /// tickets from that system.
     pub(crate) tickets: BTreeMap<&'static str, String>,
 }
 

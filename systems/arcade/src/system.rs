@@ -156,8 +156,8 @@ impl System {
         child.wait().await
     }
 
-    /// Watches the system's standard output for the line that says it is ready. The rest of the
-    /// output is discarded, because the links in it would bypass the gateway.
+    /// Watches the system's standard output for the line that says the system is ready. The rest of
+    /// the output is discarded, because the URLs that a system prints would bypass the gateway.
     async fn read_output(self: Arc<Self>, output: ChildStdout, process: Option<u32>) {
         let mut lines = BufReader::new(output).lines();
         while let Ok(Some(line)) = lines.next_line().await {
@@ -189,8 +189,9 @@ async fn pass_on_log(name: &'static str, log: ChildStderr) -> Option<String> {
         let line = String::from_utf8_lossy(&line);
         error = error.or_else(|| line.strip_prefix("error: ").map(String::from));
 
-        // Write on a blocking thread. If nobody reads the arcade's standard error, the system then
-        // drops log lines, but the gateway in this process keeps running.
+        // Write on a blocking thread, because the write blocks if nobody reads the arcade's
+        // standard error. The system then drops log lines, but the gateway, which runs in this
+        // process, keeps working.
         let line = format!("{name:>9} | {line}\n");
         let _ = spawn_blocking(move || io::stderr().write_all(line.as_bytes())).await;
     }

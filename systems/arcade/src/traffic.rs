@@ -1,5 +1,5 @@
-//! Demo traffic, which gives the page some metrics to show. Requests are only sent when an open
-//! page asks for them.
+//! Demo traffic, which gives the arcade's web page some metrics to show. Requests are only sent
+//! when a browser that has the page open asks for them.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -45,7 +45,7 @@ impl Traffic {
         Ok(Self(rounds))
     }
 
-    /// Makes each client send a few requests to its system.
+    /// Triggers one round of demo traffic, in which each system gets a few requests.
     pub(crate) fn send(&self) {
         self.0.send_replace(());
     }

@@ -2,7 +2,7 @@
 //! query, and builds the response.
 //!
 //! The shared server code applies a rate limit to each route, and gives each client a fair share.
-//! The routes here only declare their cost, where a small query costs 1.
+//! The routes here only declare how many rate limit tokens a request costs. A small query costs 1.
 
 mod attachments;
 mod blocks;
@@ -27,7 +27,8 @@ use crate::error::Result;
 use crate::ids::UserName;
 pub(crate) use socket::Frames;
 
-/// The cost of a request that waits for a commit, or that reads hundreds of rows.
+/// The rate limit tokens charged for a request that waits for a commit, or that reads hundreds of
+/// rows.
 const HEAVY: u32 = 2;
 
 type Shared = State<Arc<App>>;

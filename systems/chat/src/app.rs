@@ -1,4 +1,4 @@
-//! The parts of a node, which all requests and sockets share.
+//! The state that all of a node's requests and sockets share.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -109,7 +109,8 @@ impl App {
         );
     }
 
-    /// Dispatches the hints from other nodes.
+    /// Handles the hints that other nodes broadcast when a conversation or a user's presence
+    /// changes.
     async fn listen(&self) {
         let mut events = self.hints.subscribe();
         // `Event::Lost` normally triggers the first exchange of presence, but we miss that event if

@@ -33,8 +33,8 @@ const LAYOUT: Layout = Layout {
     is_own: |parts| matches!(parts, ["attachments", id] if is_attachment(id)),
 };
 
-/// A job that deletes an attachment's row unless a message refers to it, and then deletes the
-/// object if no row is left.
+/// A job that deletes an attachment's row unless a message refers to the attachment. If the
+/// attachment then has no row, the job also deletes its content from the object store.
 #[derive(Serialize, Deserialize)]
 struct CleanUp(AttachmentId);
 

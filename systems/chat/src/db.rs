@@ -20,7 +20,8 @@ use common::db::{DbError, Schema};
 
 pub(crate) const SCHEMA: Schema = Schema::new("chat", &[include_str!("../migrations/1.sql")]);
 
-/// The length of a page of conversations, departures, or attachments.
+/// The number of items per page in the paginated lists of conversations, departures, and
+/// attachments.
 const PAGE: u32 = 100;
 
 type Result<T> = std::result::Result<T, DbError>;

@@ -1,5 +1,5 @@
-//! Errors are problem details (RFC 9457). A socket translates their status to the error codes of
-//! its protocol.
+//! Errors are problem details (RFC 9457). On a WebSocket, a problem's HTTP status is translated to
+//! an error code of the Centrifugo protocol.
 
 use common::Problem;
 use common::problem::{forbidden, invalid};
@@ -13,7 +13,8 @@ pub(crate) fn not_a_member() -> Problem {
     forbidden("You are not a member of this conversation.")
 }
 
-/// Returns the error for two users with a block between them, without revealing who blocked whom.
+/// Returns the error for when one of two users has blocked the other. It does not reveal who
+/// blocked whom.
 pub(crate) fn blocked() -> Problem {
     let detail = "You cannot reach this user, because one of you has blocked the other.";
     Problem::new(StatusCode::FORBIDDEN, "chat:blocked", detail)

@@ -35,8 +35,8 @@ use crate::ids::{ConversationId, Seq};
 
 const CHECK_EVERY: Duration = Duration::from_secs(1);
 
-/// The number of newest witnesses that are kept after a successful check. One would be enough if
-/// the order of their timestamps always matched the order of their commits.
+/// How many of the newest witnesses (messages that must still be in the database) are kept after a
+/// successful check. One would be enough if messages were always committed in timestamp order.
 const KEPT_WITNESSES: usize = 64;
 
 /// A cap on the witnesses, which bounds memory use if checks keep failing while messages still
@@ -50,8 +50,8 @@ pub(crate) struct Failover {
     db: Db,
     lineage: watch::Sender<Lineage>,
     witnesses: Mutex<BTreeSet<Witness>>,
-    /// The last messages that this node has committed, in commit order. They stay witnesses even if
-    /// the clock has jumped back and their timestamps look old.
+    /// The last messages that this node has committed, in commit order. They are not pruned from
+    /// `witnesses`, even if the clock has jumped back and their timestamps look old.
     written: Mutex<VecDeque<Witness>>,
     has_loss: AtomicBool,
     changes: Counter,
@@ -105,12 +105,13 @@ impl Failover {
         written.truncate(KEPT_WITNESSES);
     }
 
-    /// Makes the next check begin a new epoch.
+    /// Reports that commits were lost, so that the next periodic check begins a new epoch.
     pub(crate) fn report_loss(&self) {
         self.has_loss.store(true, Ordering::Relaxed);
     }
 
-    /// Checks every second, and calls `forget` right before a new epoch begins. Never returns.
+    /// Checks for a failover every second, and calls `forget` right before a new epoch begins.
+    /// Never returns.
     pub(crate) async fn run(&self, forget: impl Fn()) {
         let mut former_names = HashSet::new();
         loop {
@@ -142,16 +143,17 @@ impl Failover {
         format!("{}-{timeline}-{name}", self.db.identity().epoch).into()
     }
 
-    /// Checks for a failover, and returns the lineage that this node must use from now on. The
-    /// lineage is stored in the database, so all nodes agree on it.
+    /// Checks for a failover, and returns the `Lineage` (the id of the database's history) that
+    /// this node must use from now on. It is stored in the database, so all nodes agree on it.
     async fn check(
         &self,
         current: &Lineage,
         former_names: &HashSet<String>,
     ) -> Result<Lineage, DbError> {
         let stored = failovers::lineage(&self.db).await?;
-        // If the database has a name that we have already replaced, a second failover has undone
-        // the renaming. Choose a new name then, too, or an old epoch would become valid again.
+        // Each loss of commits gives the lineage a new name. If an earlier name is back, a second
+        // failover has lost the renaming itself. Rename it in that case, too, or an old epoch would
+        // become valid again.
         let needs_new_name = former_names.contains(&stored.name)
             || (stored == *current && self.has_lost_commits().await?);
         if !needs_new_name {

@@ -36,8 +36,8 @@ const PER_QUERY: usize = 16;
 #[derive(Clone)]
 pub(crate) struct Snapshot {
     pub(crate) head: Head,
-    /// The members. They are read after `head`, so that nobody gets a message that was written
-    /// after their removal.
+    /// The conversation's members. We query them after `head`, so that a removed member never gets
+    /// a message that was written after the removal.
     pub(crate) members: Arc<Members>,
 }
 
@@ -76,7 +76,8 @@ impl Fanout {
         }
     }
 
-    /// Returns a snapshot for each membership, which stays current until it is dropped.
+    /// Returns a snapshot of each conversation in `memberships`. A snapshot is kept up to date
+    /// until it is dropped.
     ///
     /// Missing snapshots are loaded in the subscriber's task, not in the background. The queries
     /// therefore use the subscriber's share of the database, and do not delay other users'
@@ -164,9 +165,9 @@ impl Fanout {
 
             if head.last_seq < old.head.last_seq || head.members_version < old.head.members_version
             {
-                // A counter has gone backward, so commits were lost. Report that only if the
-                // snapshot is still in use. Otherwise, a new epoch has already begun during our
-                // query, and a second report would end that epoch, too.
+                // A counter has gone backward, so the database has lost commits. Reporting that
+                // starts a new epoch, which discards all snapshots. If our snapshot is already
+                // gone, the loss was reported during our query, so do not start yet another epoch.
                 if self.snapshot(&id).is_some_and(|current| Arc::ptr_eq(&current, snapshot)) {
                     self.failover.report_loss();
                 }

@@ -1,4 +1,5 @@
-//! What nodes tell each other through Redis. Nothing waits for a hint, and any hint may be lost.
+//! Hints, the change notifications that nodes send each other through Redis. Nothing waits for a
+//! hint, and any hint may be lost.
 
 use serde::{Deserialize, Serialize};
 
@@ -19,6 +20,6 @@ pub(crate) enum PresenceChange {
     Offline(UserName),
     /// The complete list of the users who are connected to the sending node.
     All(Vec<UserName>),
-    /// A request that the other nodes send `All`, because this node may have missed changes.
+    /// Asks the other nodes to send `All`, because the sending node may have missed changes.
     Request,
 }

@@ -103,7 +103,7 @@ impl ConversationId {
         self.0.starts_with('@')
     }
 
-    /// Returns the other member, if this is a direct conversation of `user`.
+    /// Returns the other member, if this is a direct conversation between `user` and someone else.
     pub(crate) fn peer_of(&self, user: &UserName) -> Option<UserName> {
         match self.0.split_once('.')? {
             (own, peer) | (peer, own) if own == user.as_str() => Some(UserName(peer.into())),
@@ -150,6 +150,6 @@ impl Seq {
 }
 
 db::id!(
-    /// Counts the changes of a conversation's members and of their receipts.
+    /// A counter that increases when a conversation's members or their receipts change.
     pub(crate) MembersVersion
 );

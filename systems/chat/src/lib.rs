@@ -4,24 +4,26 @@
 //!
 //! 1. `publish`: one write gives the message the next sequence number of its conversation. A retry
 //!    gets the same number as the original.
-//! 2. `fanout`: each node reads the new number once, and wakes the sockets of the members (fan-out
-//!    on read).
+//! 2. `fanout`: each node reads the new sequence number once, and wakes the sockets of the
+//!    conversation's members (fan-out on read).
 //! 3. `subscription`: a socket has no queue, only the number of the last message that it has sent.
 //!    Recovering from a lost connection just means starting from an older number.
-//! 4. `window`: a socket pauses while too much is unconfirmed (backpressure). A pong confirms what
-//!    came before its ping.
-//! 5. `receipts`: the confirmations of a group share one write (write-behind).
-//! 6. `push`: members who have not confirmed the message get a push message, which may cover many
-//!    messages.
+//! 4. `window`: a socket stops sending while the client has too many unconfirmed messages
+//!    (backpressure). By answering a ping, the client confirms all messages that were sent before
+//!    that ping.
+//! 5. `receipts`: the delivery receipts of a group's members are batched into one database write
+//!    (write-behind).
+//! 6. `push`: members who have not confirmed the message get a push notification, which may cover
+//!    many messages.
 //!
 //! Five more ideas surround these steps:
 //!
 //! 7. `membership`: who may be in a conversation, and what leaving it or blocking a user prevents.
 //! 8. `presence`: nodes tell each other who is connected, and clients ask for it.
-//! 9. `failover`: if the database loses commits, sequence numbers repeat, so a new epoch makes
-//!    clients reload.
-//! 10. `rate_limit`: each kind of work has a limit, and exceeding a limit never makes a client
-//!     repeat even more of that work.
+//! 9. `failover`: if the database loses commits, sequence numbers repeat. The database then gets a
+//!    new epoch, which tells clients to reload their history.
+//! 10. `rate_limit`: each kind of work has a limit. A client that exceeds a limit is rejected in a
+//!     way that does not cause even more work, as reconnecting and resubscribing would.
 //! 11. `attachments`: uploads count against a quota until their owner deletes them.
 //!
 //! `api` has the HTTP routes and the protocol of the WebSocket, and `db` has all SQL. To follow a
@@ -47,7 +49,7 @@ mod hint;
 mod ids;
 mod message;
 
-// The parts that every system has.
+// The supporting code: routes, shared state, SQL, errors, and options.
 mod api;
 mod app;
 mod db;

@@ -49,7 +49,8 @@ impl Memberships {
         members::memberships(&self.db, user, &[id]).await?.pop().ok_or_else(not_a_member)
     }
 
-    /// Like [`check`](Self::check), but also rejects a direct conversation that a block has closed.
+    /// Like [`check`](Self::check), but also rejects a direct conversation in which one user has
+    /// blocked the other.
     pub(crate) async fn check_writer(&self, id: &ConversationId, user: &UserName) -> Result<()> {
         self.check(id, user).await?;
         match id.peer_of(user) {
@@ -58,8 +59,9 @@ impl Memberships {
         }
     }
 
-    /// Returns the memberships of a user among the conversations `ids`, with one query. An inbox is
-    /// created on its first use.
+    /// Returns the user's membership in each of the conversations `ids` that they belong to, with
+    /// one query. If `ids` includes the user's inbox and it does not exist yet, this also creates
+    /// the inbox.
     pub(crate) async fn among(
         &self,
         user: &UserName,
@@ -85,7 +87,8 @@ impl Memberships {
         Ok(memberships)
     }
 
-    /// Returns the only direct conversation of two users, and creates it if necessary.
+    /// Returns the direct conversation between two users, and creates it if necessary. Each pair of
+    /// users has only one.
     pub(crate) async fn start_direct(
         &self,
         user: &UserName,
@@ -111,8 +114,8 @@ impl Memberships {
         check_size(users.len())?;
         self.invite(owner, &users).await?;
 
-        // Silently leave out users who have a block with the owner. If we returned an error, one
-        // user's block would keep the group from being created for everybody else.
+        // Silently leave out users who have blocked the owner, or whom the owner has blocked. If we
+        // returned an error, one block would keep the group from being created for everybody else.
         for user in blocks::between(&self.db, owner, &users).await? {
             users.remove(&user);
         }
@@ -148,8 +151,9 @@ impl Memberships {
 
         let receipt = match former_members::take(&mut tx, id, user).await? {
             Some((_, true)) => return Err(has_left()),
-            // A removed member gets their old receipt back. Otherwise, the owner could mark
-            // messages as read by removing their recipient and adding them again.
+            // A member who was removed earlier gets their old receipt back. Otherwise, the owner
+            // could make unread messages count as read by removing a member and then adding that
+            // member again.
             Some((receipt, false)) => receipt,
             // Count the history as read for a new member. The group's receipt is that of its
             // slowest member, so old messages would otherwise become unread again.
@@ -161,7 +165,8 @@ impl Memberships {
         self.announce(tx, id, actor, &users).await
     }
 
-    /// Removes a member, who may be the actor. If the owner leaves, another member gets the group.
+    /// Removes `user` from a group, or lets them leave if they are the `actor`. If the owner
+    /// leaves, another member becomes the owner.
     pub(crate) async fn remove(
         &self,
         id: &ConversationId,
@@ -205,8 +210,8 @@ impl Memberships {
         Ok(tx.commit().await?)
     }
 
-    /// Creates a conversation unless it exists. With a title, it is a group that belongs to the
-    /// actor.
+    /// Creates a conversation unless it already exists. If `title` is given, the conversation is a
+    /// group, and `actor` is its owner.
     async fn create(
         &self,
         id: &ConversationId,
@@ -241,8 +246,8 @@ impl Memberships {
         Ok(())
     }
 
-    /// Checks that `users` exist, and charges each of them to the actor's invitation limit, because
-    /// every new member adds rows and wakes up devices.
+    /// Checks that `users` exist, and counts each of them against the actor's rate limit for
+    /// invitations. The limit exists because every new member adds rows and wakes up devices.
     async fn invite(&self, actor: &UserName, users: &BTreeSet<UserName>) -> Result<()> {
         let cost = u32::try_from(users.len()).unwrap_or(u32::MAX);
         within_limit(self.limits.invitations.check_n(actor, cost), "new members")?;

@@ -10,8 +10,9 @@ const PREVIEW_CHARACTERS: usize = 200;
 pub(crate) struct Message {
     pub(crate) seq: Seq,
     pub(crate) sender: UserName,
-    /// The JSON that clients receive. It has `client_id`, `text`, and optionally `attachment`,
-    /// except in an inbox, where it has `joined`.
+    /// The JSON that clients receive. An ordinary message has the fields `client_id`, `text`, and
+    /// optionally `attachment`. A message in a user's inbox instead has `joined`, the id of a new
+    /// conversation.
     pub(crate) data: Json<Value>,
     /// Milliseconds since the Unix epoch, by the clock of the database.
     pub(crate) at: i64,

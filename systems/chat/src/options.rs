@@ -10,7 +10,7 @@ use voussoir::ratelimit::Limit;
 #[derive(Clone, Debug, clap::Parser)]
 #[command(version)]
 pub struct Options {
-    /// The options that all systems share.
+    /// The options that most systems share.
     #[command(flatten)]
     pub service: common::Options,
     /// The options for accounts.
@@ -29,7 +29,7 @@ pub struct Options {
     /// URL of the `notify` service, which sends push messages [default: no push messages]
     #[arg(long, value_name = "URL", requires = "notify_token")]
     pub notify: Option<Url>,
-    /// Token with which the chat authenticates as a service account of `notify`
+    /// Token with which this server authenticates to the `notify` service as a service account
     #[arg(long, value_name = "TOKEN", env = "NOTIFY_TOKEN", hide_env_values = true)]
     pub notify_token: Option<String>,
     /// How long a message can stay undelivered before a push message is sent, such as 500ms or 10s

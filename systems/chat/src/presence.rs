@@ -23,7 +23,8 @@ use crate::ids::UserName;
 
 const MAX_SOCKETS_PER_USER: usize = 32;
 
-/// The longest and the shortest time between two complete lists.
+/// The longest and the shortest time between two announcements of this node's complete list of
+/// users.
 const ANNOUNCE_EVERY: Duration = Duration::from_secs(20);
 const ANNOUNCE_PAUSE: Duration = Duration::from_millis(200);
 
@@ -80,7 +81,8 @@ impl Presence {
         Some(Online { presence: self, user, wake })
     }
 
-    /// Makes the sockets of these users look at their subscriptions.
+    /// Wakes the sockets of these users, so that they check their subscribed conversations for
+    /// changes.
     pub(crate) fn wake<'a>(&self, users: impl Iterator<Item = &'a UserName>) {
         let local = self.local.lock();
         for socket in users.filter_map(|user| local.get(user)).flatten() {
@@ -97,8 +99,8 @@ impl Presence {
     /// Applies a change that another node has sent.
     pub(crate) fn apply(&self, node: u64, change: PresenceChange) {
         let mut remote = self.remote.lock();
-        // Forget expired nodes first. Otherwise, a hint from a node that comes back would make its
-        // old list of users count as online again.
+        // Forget expired nodes first. Otherwise, the first change from a node that comes back would
+        // make all users on its outdated list count as online again.
         remote.retain(|_, node| node.is_alive());
 
         let heard_at = Instant::now();
@@ -113,8 +115,8 @@ impl Presence {
         }
     }
 
-    /// Exchanges complete lists with the other nodes, because hints may have been lost in either
-    /// direction.
+    /// Exchanges complete lists of users with the other nodes, because changes may have been lost
+    /// in either direction.
     pub(crate) fn synchronize(&self) {
         self.send(PresenceChange::Request);
         self.requested.notify_one();

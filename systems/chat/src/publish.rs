@@ -25,8 +25,8 @@ use crate::message::Message;
 use crate::push::Pushes;
 use crate::rate_limit::RateLimits;
 
-/// The longest text of a message. This limit keeps 100 messages of history below 1 MiB, the largest
-/// frame that Python's client accepts.
+/// The maximum length of a message's text, in bytes. This limit keeps 100 messages of history below
+/// 1 MiB, the largest frame that the Python client accepts.
 const MAX_TEXT: usize = 4096;
 
 /// A message as its sender writes it.
@@ -127,8 +127,9 @@ impl Draft {
         let data = self.data(tx, conversation, sender).await?;
         let message = NewMessage { conversation, sender, client_id: &self.client_id, data: &data };
 
-        // The insert does not say why it refused a message. Nobody can leave a direct conversation,
-        // so report a block there, and a missing membership in a group.
+        // The insert does not say why it refused a message, so infer the reason. Nobody can leave a
+        // direct conversation, so there the sender must have been blocked. In a group, the sender
+        // is not a member.
         let rejection = if conversation.peer_of(sender).is_some() { blocked } else { not_a_member };
         messages::insert(tx, &message, seq).await?.ok_or_else(rejection)
     }
@@ -147,9 +148,9 @@ impl Draft {
             return Err(invalid("client_id", "a new id for a different message"));
         }
 
-        // Undo the increment and commit, although a rollback would also release the sequence
-        // number. With SQLite, the original may be part of a group commit that is still under way,
-        // and only a commit makes us wait for it before we acknowledge the message.
+        // Undo the increment of the sequence number and commit, instead of rolling back. With
+        // SQLite, the original message may be part of a group commit that is still under way. Only
+        // by committing do we wait until the original is durable before we acknowledge it.
         conversations::advance(&mut tx, conversation, -1).await?;
         tx.commit().await?;
         Ok(Some(seq))

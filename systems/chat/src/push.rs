@@ -31,19 +31,20 @@ use crate::ids::{ConversationId, Seq, UserName};
 use crate::options::Options;
 use crate::rate_limit::RateLimits;
 
-/// How much each recipient adds to the pause after a round. A group with 500 offline members thus
-/// has at most one round every 25 seconds, however active it is.
+/// How much each recipient of a `Round` adds to the pause before the conversation's next round of
+/// push messages. A group with 500 offline members thus has at most one round every 25 seconds,
+/// however many messages it gets.
 const PAUSE_PER_RECIPIENT: Duration = Duration::from_millis(50);
 
-/// An upper bound for the pause after a round. If a stored pause is longer, the clock has jumped
-/// back, and we ignore the pause.
+/// An upper bound for the pause between two `Round` jobs of a conversation. If the database reports
+/// a longer pause, the clock must have jumped back, so we ignore that pause.
 const MAX_PAUSE: Duration = Duration::from_secs(30);
 
 /// How long we keep trying to send a push message. After that, it is of little use.
 const TTL: Duration = Duration::from_hours(1);
 
-/// The number of attempts for each job, which with the default backoff is enough to cover the
-/// [`TTL`].
+/// The maximum number of attempts for each job. With the default backoff, this is enough to keep
+/// retrying for the whole [`TTL`].
 const ATTEMPTS: u32 = 16;
 
 /// The highest count of new messages that a push message shows, as in "100 or more".
@@ -53,8 +54,9 @@ const MAX_COUNT: u32 = 100;
 #[derive(Serialize, Deserialize)]
 struct Round {
     id: ConversationId,
-    /// The message for which this round was scheduled. Messages up to this one always count as due,
-    /// even if the clock has jumped back and they look too recent.
+    /// The message for which this round was scheduled. The round treats all messages up to this one
+    /// as old enough for a push message, even if the clock has jumped back and they look too
+    /// recent.
     seq: Seq,
     traceparent: Option<String>,
 }
@@ -80,7 +82,7 @@ pub(crate) struct Pushes {
     db: Db,
     limits: Arc<RateLimits>,
     notify: Notify,
-    /// The time that members have to confirm a message.
+    /// How long members have to confirm a message before they get a push message about it.
     delay: Duration,
 }
 
@@ -147,8 +149,8 @@ impl Pushes {
         if let Some(next) = pushes::first_after(&mut tx, id, pushed).await? {
             let age = Duration::from_millis(next.age.try_into().unwrap_or(0));
             let wait = self.delay.saturating_sub(age).max(pause.min(MAX_PAUSE));
-            // Keep the trace only if the next round is still for the same message, which happens
-            // when this round just had to wait for the pause.
+            // Pass the trace on only if the next round is for the same message as this one. That
+            // happens when this round ran during the pause, and so could not send anything.
             let traceparent = round.traceparent.clone().filter(|_| next.seq == round.seq);
             let round = Round { id: id.clone(), seq: next.seq, traceparent };
             new_jobs.push(round.after(wait).owner(next.sender.client()));
@@ -165,8 +167,8 @@ impl Pushes {
         // fair queue gives the next free worker to whichever sender's turn it is.
         self.limits.pushes.until_ready(&Client::current()).await;
 
-        // Look the messages up only now, because the member may have confirmed them, left the
-        // group, or blocked their sender since the round.
+        // Look up the undelivered messages only now. Since this job was enqueued, the member may
+        // have confirmed the messages, left the group, or blocked the sender.
         let summary = pushes::summary(&self.db, conversation, user, MAX_COUNT).await?;
         let Some(Summary { last, count }) = summary else { return Ok(()) };
 

@@ -55,26 +55,29 @@ impl RateLimits {
 
         Ok(Self {
             messages: RateLimiter::builder(messages).build()?,
-            // Enough to fill four groups of 500.
+            // This is enough to fill four groups of 500 members per hour.
             invitations: RateLimiter::new(TokenBucket::per_hour(2000)),
-            // A whole album at once, and then one file every 6 s.
+            // A user can upload a whole photo album (200 files) at once, and then one file every 6
+            // s.
             uploads: RateLimiter::new(TokenBucket::per_hour(600).burst(200)),
             // With 64 uploads in total and 4 per user, it takes 16 users to occupy all slots.
             running_uploads: Bulkhead::builder(64).max_per_key(4).build(),
-            // The small burst spreads a large group's push messages over seconds, so that other
-            // senders' messages reach `notify` in between.
+            // The small burst spreads the push messages for a large group over several seconds, so
+            // that other senders' messages can reach the `notify` service in between.
             pushes: RateLimiter::new(TokenBucket::per_second(200).burst(50)),
-            // 32 MiB to catch up after an absence, and then 2 MiB per second.
+            // One token is 1 KiB. A user gets 32 MiB at once to catch up after being offline, and
+            // then 2 MiB per second.
             deliveries: RateLimiter::new(TokenBucket::per_second(2048).burst(32 * 1024)),
-            // Faster than anybody types. The burst covers the receipts of an app that reconnects.
+            // Nobody types 20 commands per second. The burst is for an app that reconnects and
+            // sends many receipts at once.
             commands: RateLimiter::new(TokenBucket::per_second(20).burst(2000)),
-            // An app with 200 conversations subscribes to 400 channels. This lets it reconnect 20
-            // times in a row, and then once per second.
+            // An app with 200 conversations subscribes to 400 channels each time it connects. This
+            // limit lets the app reconnect 20 times in a row, and then once per second.
             subscriptions: RateLimiter::new(TokenBucket::per_second(500).burst(8200)),
             // Rejections are cheap, so only a flood of them is slowed down.
             rejections: RateLimiter::new(TokenBucket::per_second(1000).burst(2000)),
-            // The queue is long enough for all members of a large group to write at once. They wait
-            // here for as long as they would wait for the database.
+            // The queue is long enough for all members of a large group to write at once. Its
+            // timeout is the same as that for waiting for the database.
             writers: writers.queue(10_000, Duration::from_secs(10)).build(),
         })
     }
@@ -87,12 +90,13 @@ impl RateLimits {
     }
 }
 
-/// What a socket's input costs against the user's rate limits.
+/// How many tokens a socket's input takes from the user's rate limits.
 #[derive(Clone, Copy)]
 pub(crate) enum Cost {
-    /// A command that counts this many times.
+    /// A command that takes this many tokens from the `commands` limit.
     Command(u32),
-    /// A batch of this many subscriptions. Their shared query counts as one more.
+    /// A batch of this many subscriptions. Each takes one token from the `subscriptions` limit, and
+    /// the database query that they share takes one more.
     Subscriptions(u32),
 }
 
@@ -142,8 +146,8 @@ impl<'a> Throttle<'a> {
         let _ = self.limits.deliveries.until_ready_n(self.user, cost).await;
     }
 
-    /// Refunds one command to the user's command limit. This is for `publish`, which is charged to
-    /// the message limit instead.
+    /// Returns one token to the user's `commands` limit. This is used for the `publish` command,
+    /// which counts against the `messages` limit instead.
     pub(crate) fn refund(&self) {
         self.limits.commands.refund(self.user, 1);
     }

@@ -20,33 +20,34 @@ pub(crate) struct Channel {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Topic {
     Messages,
-    /// The receipt of the slowest other member, not counting members who have blocked the
-    /// subscriber.
+    /// How far the slowest of the other members has received and read the conversation. Members who
+    /// have blocked the subscriber do not count.
     Receipts,
 }
 
 pub(crate) struct Subscription {
     pub(crate) channel: Channel,
     snapshot: SharedSnapshot,
-    /// The lowest members version that this subscription has not processed yet. Snapshots with a
-    /// lower version are not checked for membership, because they may be from before the subscriber
-    /// joined.
+    /// The lowest version of the member list that this subscription has not processed yet. We do
+    /// not look for the subscriber in snapshots with a lower version, because those may be from
+    /// before the subscriber joined.
     next_version: MembersVersion,
     is_member: bool,
     /// The receipt that was sent last.
     receipt: Option<Receipt>,
     /// The last message that existed before the subscription.
     backlog_end: Seq,
-    /// The last message that was sent, the last that was sent before a ping, and the last that a
-    /// pong has confirmed.
+    /// `sent` is the last message that was sent to the client. `pinged` is the value of `sent` at
+    /// the last ping, and `confirmed` is the last message that the client has confirmed with a
+    /// pong.
     sent: Seq,
     pinged: Seq,
     confirmed: Seq,
 }
 
 pub(crate) enum Update {
-    /// A range of messages whose start was already stored when the client subscribed. Other sockets
-    /// are unlikely to need the same range.
+    /// A range that starts with a message from before the client subscribed. Other sockets are
+    /// unlikely to need the same range.
     Backlog(RangeInclusive<Seq>),
     /// New messages, which the other sockets of the conversation also need.
     Live(RangeInclusive<Seq>),
@@ -109,8 +110,8 @@ impl Subscription {
         self.pinged = self.sent;
     }
 
-    /// Counts all messages before the last ping as delivered. Returns the last of them, or `None`
-    /// if they were all confirmed already.
+    /// Handles a pong by counting all messages that were sent before the last ping as delivered.
+    /// Returns the last such message, or `None` if the client had already confirmed it.
     pub(crate) fn confirm(&mut self) -> Option<Seq> {
         (self.confirmed < self.pinged).then(|| {
             self.confirmed = self.pinged;

@@ -1,8 +1,8 @@
 //! Backpressure: a sliding window, as in TCP, decides when a socket sends messages and pings.
 //!
-//! A client answers a ping after everything that came before it, so a pong confirms messages. A
-//! socket pauses while too much is unconfirmed. The backlog of a slow client therefore stays in the
-//! database.
+//! A client answers a ping only after it has read everything that was sent before the ping, so a
+//! pong confirms those messages. A socket stops sending while too many bytes are unconfirmed. The
+//! backlog of a slow client therefore stays in the database.
 
 use std::time::Duration;
 

@@ -30,9 +30,9 @@ impl ApiKey {
         }
     }
 
-    /// Returns whether `given` is the key. `given` must come from the `Authorization` or
-    /// `X-Api-Key` header, because a match makes the request [count against the
-    /// account](ClientInfo::verified).
+    /// Returns whether `given` is the key. After a match, requests with the same credential headers
+    /// [count against the account's limits](ClientInfo::verified), so `given` must come from the
+    /// `Authorization` or `X-Api-Key` header.
     ///
     /// # Errors
     ///

@@ -1,5 +1,6 @@
-//! Support for running a system inside the arcade, where its pages link back to the arcade, and it
-//! accepts sign-in tickets.
+//! Support for running a system inside the arcade, the program that runs all example systems behind
+//! one gateway. There, the system's pages link back to the arcade, and the system accepts single
+//! sign-on tickets.
 //!
 //! A system has no option or environment variable that turns this on. Only the arcade's program
 //! calls [`join`], so a system that runs alone accepts no tickets.
@@ -14,7 +15,8 @@ static ARCADE: OnceLock<Arcade> = OnceLock::new();
 pub struct Arcade {
     /// The address of the arcade's page.
     pub address: SocketAddr,
-    /// The token with which the arcade asks this system for tickets, if the system has accounts.
+    /// The token that the arcade presents when it asks this system for a single sign-on ticket. It
+    /// is `None` if the system has no accounts.
     pub ticket_token: Option<String>,
 }
 

@@ -101,8 +101,8 @@ impl Source {
         Ok(report)
     }
 
-    /// Copies the objects to the place where a start with `--data TARGET` finds them, and then the
-    /// other files.
+    /// Copies the objects to where the system will look for them when it is started with
+    /// `--data TARGET`. Then copies the other files.
     fn copy_files(
         &self,
         database: &Database,
@@ -174,7 +174,8 @@ fn has_content(path: &Path) -> bool {
     path.is_file() || entries(path).is_ok_and(|paths| paths.iter().any(|it| has_content(it)))
 }
 
-/// Reports each object that the copy of the database refers to, and that is not in `directory`.
+/// Checks that the objects in `names`, which the database copy refers to, are in `directory`. Adds
+/// each missing object to the report.
 async fn check_objects(
     names: &[String],
     directory: &Path,
@@ -201,7 +202,8 @@ async fn check_objects(
         }
     }
 
-    // If a prefix was deleted during the backup, only some of its files may have been copied.
+    // A name can be a prefix, which stands for a directory of files. If such a directory was
+    // deleted during the backup, only some of its files may have been copied.
     for name in prefixes.into_iter().filter(|name| !still_needed.contains(*name)) {
         writeln!(report.text, "left out: possibly a part of {name}, deleted during the backup")?;
     }

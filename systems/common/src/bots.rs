@@ -11,7 +11,7 @@ const NAMES: &str = "bot crawl spider preview facebookexternalhit whatsapp slack
 /// Returns whether a request says that it comes from a bot, or from a browser that prefetches a
 /// page.
 ///
-/// Clients can lie in both directions, so never base a limit or a permission on the result.
+/// A bot can pose as a browser and vice versa, so never base a limit or a permission on the result.
 pub fn is_automatic(headers: &HeaderMap) -> bool {
     let agent = headers.get(USER_AGENT).map(|agent| String::from_utf8_lossy(agent.as_bytes()));
     // Remove "cubot" first. CUBOT is a phone brand, whose name would otherwise match "bot".

@@ -168,7 +168,8 @@ impl<T: Hint> Drop for Watch<T> {
 #[derive(Debug)]
 pub struct Subscription<T> {
     events: broadcast::Receiver<Event<T>>,
-    /// Keeps the channel open, so that an error can only mean that events were skipped.
+    /// Keeps the channel open, so that an error from `events` can only mean that the subscriber
+    /// fell behind and missed events.
     _readers: Arc<Readers<T>>,
 }
 
@@ -179,10 +180,11 @@ impl<T: Hint> Subscription<T> {
     }
 }
 
-/// The readers of this node.
+/// The `Watch`es and `Subscription`s on this node.
 #[derive(Debug)]
 struct Readers<T> {
-    /// For each watched hint, the channel that wakes its watches, and the number of those watches.
+    /// For each watched hint, the channel that wakes the hint's `Watch`es, and how many of them
+    /// exist.
     watches: Mutex<HashMap<T, (watch::Sender<()>, usize)>>,
     events: broadcast::Sender<Event<T>>,
 }

@@ -36,13 +36,14 @@ impl Client {
         Self(format!("network:{network}").into())
     }
 
-    /// Returns a separate client for those requests from `network` that are linked to `account`.
-    /// `tie` names the kind of link.
+    /// Returns a client with its own limits, for requests from `network` that are associated with
+    /// `account` but must not use up the account's limits. `tie` names the association, such as
+    /// `returning` for credentials that were not verified recently.
     pub(crate) fn within(network: &str, tie: &str, account: &str) -> Self {
         Self(format!("network:{network} {tie}:{account}").into())
     }
 
-    /// Restores a client from [`as_str`](Self::as_str).
+    /// Restores a client from the string that [`as_str`](Self::as_str) returned.
     pub fn from_stored(stored: &str) -> Self {
         Self(stored.into())
     }

@@ -269,7 +269,8 @@ impl Db {
     /// to between 10 ms and a day. Use it for bulk work.
     ///
     /// The timeout also limits how long a transaction can be idle between two statements, up to a
-    /// maximum of one minute. With PostgreSQL, the lock timeout is two fifths of it.
+    /// maximum of one minute. With PostgreSQL, the lock timeout is two fifths of the statement
+    /// timeout.
     #[must_use]
     pub fn with_timeout(&self, timeout: Duration) -> Self {
         let timeout = timeout.clamp(Duration::from_millis(10), Duration::from_hours(24));
@@ -367,7 +368,8 @@ impl Db {
         self.shared.health.is_up()
     }
 
-    /// Returns the names that distinguish this database from others, and from its own backups.
+    /// Returns the identifiers that distinguish this database from others, and from its own
+    /// backups.
     pub fn identity(&self) -> Identity {
         self.shared.identity.lock().clone()
     }
@@ -387,11 +389,12 @@ impl Db {
     /// Makes sure that either all nodes that use this database have Redis, or this node is the only
     /// one. Call it at startup if running two nodes without Redis would lose data.
     ///
-    /// Only `has_redis` matters, so an unreachable Redis does not prevent a start. Neither does a
-    /// crashed node, because a node's claim is a lock that is released when its process ends, or
-    /// five seconds after its machine has gone silent. If a silent node comes back and finds that a
-    /// conflicting node has taken the lock, it starts to reject writes. It checks for this once per
-    /// second.
+    /// The check only compares `has_redis`, so a node can start while Redis is unreachable. A
+    /// crashed node does not prevent a start either: each node holds a lock, which is released when
+    /// its process ends, or five seconds after its machine has gone silent.
+    ///
+    /// Each node checks once per second whether a conflicting node has taken the lock while it was
+    /// silent. If so, it starts to reject writes.
     ///
     /// # Errors
     ///

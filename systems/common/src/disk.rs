@@ -31,7 +31,8 @@ pub fn free_bytes(path: &Path) -> io::Result<u64> {
     path.metadata().map(|_| u64::MAX)
 }
 
-/// Returns the [`RESERVE`] for the file system of `path`.
+/// Returns how many bytes are reserved on the file system of `path`: [`RESERVE`], or a sixteenth of
+/// the file system if that is less.
 pub fn reserve_of(path: &Path) -> u64 {
     #[cfg(unix)]
     if let Ok(usage) = rustix::fs::statvfs(path) {
@@ -51,7 +52,7 @@ pub fn may_use_reserve() -> bool {
     MAY_USE_RESERVE.try_with(|may| *may).unwrap_or(false)
 }
 
-/// Gives `work` the same access to the reserve that the running task has.
+/// Lets `work` use the reserved disk space if the running task may use it.
 pub(crate) fn inherit<F: Future>(work: F) -> impl Future<Output = F::Output> {
     MAY_USE_RESERVE.scope(may_use_reserve(), work)
 }

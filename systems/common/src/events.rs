@@ -1,4 +1,5 @@
-//! Server-sent events: a page first gets the recent events, and then each new one.
+//! Server-sent events for web pages. A page that connects first gets the recent events, and then
+//! each new one.
 
 use std::collections::VecDeque;
 use std::convert::Infallible;
@@ -12,10 +13,10 @@ use tokio::sync::broadcast;
 use tokio_stream::wrappers::BroadcastStream;
 use tokio_util::sync::CancellationToken;
 
-/// The number of events that a slow page may lag behind before it misses some.
+/// The number of events by which a slow browser can fall behind before it misses some.
 const BUFFER: usize = 16;
 
-/// The recent events as JSON, and the channel that sends new events to the open pages.
+/// The recent events as JSON, and the channel that sends new events to the connected browsers.
 #[derive(Debug)]
 pub struct History {
     events: Mutex<VecDeque<Arc<str>>>,
@@ -29,7 +30,7 @@ impl History {
         Self { events: Mutex::default(), capacity, next: broadcast::Sender::new(BUFFER) }
     }
 
-    /// Adds an event and sends it to all pages.
+    /// Adds an event to the history, and sends it to all connected browsers.
     pub fn push(&self, event: Arc<str>) {
         let mut events = self.events.lock();
         if events.len() >= self.capacity {
@@ -38,7 +39,7 @@ impl History {
 
         events.push_back(Arc::clone(&event));
 
-        // Sending only fails if no page is open, which is fine.
+        // Sending only fails if no browser is connected, which is fine.
         let _ = self.next.send(event);
     }
 
@@ -54,7 +55,8 @@ impl History {
 
         let history = Event::default().event("history").data(format!("[{history}]"));
 
-        // If a page reads too slowly, ignore the lag error, and let it miss some events.
+        // If a browser reads too slowly, ignore the lag error, and let the browser miss some
+        // events.
         let live = BroadcastStream::new(next).filter_map(async |event| event.ok());
         let live = live.map(|event| Event::default().event("sample").data(&*event));
 

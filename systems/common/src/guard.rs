@@ -1,5 +1,5 @@
-//! Middleware for all routes of a router that rejects cross-site requests (CSRF) and unknown host
-//! names (DNS rebinding).
+//! Middleware that rejects cross-site requests (CSRF) and unknown host names (DNS rebinding). It
+//! applies to all routes of a router.
 
 use std::sync::Arc;
 

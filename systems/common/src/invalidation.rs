@@ -36,7 +36,8 @@ where
     K: Hash + Eq + Serialize + DeserializeOwned + Send + Sync + 'static,
     V: Send + Sync + 'static,
 {
-    /// Connects `cache` to the caches of the same `name` on all nodes of the same database.
+    /// Links `cache` to the caches with the same `name` on all other nodes that use the same
+    /// database, so that a removal reaches them all.
     ///
     /// With a `max_staleness`, a node clears its cache whenever it has not reached Redis for that
     /// long.

@@ -99,9 +99,9 @@ pub trait Job: Serialize + DeserializeOwned + Send + 'static {
     /// The name of the queue. No other type may use it.
     const QUEUE: &'static str;
 
-    /// Returns a follow-up job to enqueue if this one becomes a dead letter or expires. Both happen
-    /// in the same transaction. Use it to undo work: unlike cleanup in the handler, it also runs if
-    /// the last attempt crashed or timed out.
+    /// Returns a follow-up job to enqueue if this job becomes a dead letter or expires. The
+    /// follow-up job is enqueued in the same transaction that gives up on this job. Use it to undo
+    /// work: unlike cleanup in the handler, it also runs if the last attempt crashed or timed out.
     fn on_give_up(self, error: &str) -> Option<NewJob> {
         let _ = error;
         None

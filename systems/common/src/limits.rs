@@ -27,7 +27,8 @@ impl ForgottenKeys {
         Self(register(registry, "ratelimit_forgotten_keys", help))
     }
 
-    /// Returns an observer that counts the forgotten keys of a limiter.
+    /// Returns an observer that counts the keys whose usage a rate limiter forgets because it is
+    /// full.
     pub fn observer(&self) -> impl Fn(&LimiterEvent<'_>) + Send + Sync + use<> {
         let counter = self.0.clone();
         move |event| {

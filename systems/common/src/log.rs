@@ -53,8 +53,9 @@ pub struct Log(Option<WorkerGuard>);
 
 impl Drop for Log {
     fn drop(&mut self) {
-        // Drop the guard on another thread, and limit the wait for it. If the buffer is full, the
-        // guard prints a message to standard output, which blocks forever if nobody reads that.
+        // Drop the guard on another thread, and wait at most a second for that thread. If the
+        // buffer is full, the guard prints a message to standard output, which blocks forever if
+        // nobody reads the output.
         let guard = self.0.take();
         let (done, flushed) = mpsc::channel();
         thread::spawn(move || {

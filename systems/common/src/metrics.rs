@@ -1,5 +1,5 @@
-//! The four golden signals (traffic, errors, latency, and saturation) of each route, and how well
-//! the system meets its objective.
+//! The four golden signals (traffic, errors, latency, and saturation) of a system's routes, and how
+//! well the system meets its service level objective.
 
 use std::fmt;
 use std::sync::Arc;
@@ -88,8 +88,9 @@ impl Metrics {
         }))
     }
 
-    /// Runs `work` and measures it like a request. Use it for a command on a WebSocket, for
-    /// example. Each distinct `route` label stays in memory, so it must not come from the client.
+    /// Runs `work` and measures it like a request. Use this method for a command on a WebSocket,
+    /// for example. Each distinct `route` label stays in memory, so `route` must not come from the
+    /// client.
     pub async fn measure<T>(
         &self,
         route: &str,
@@ -117,13 +118,14 @@ impl Metrics {
         output
     }
 
-    /// Returns the counters of rejected requests, for the
-    /// [`Connections`](crate::server::Connections) of another port.
+    /// Returns the counters of rejected requests. If a system listens on a second port, pass them
+    /// to that port's [`Connections`](crate::server::Connections), so that its rejections are
+    /// counted, too.
     pub fn rejections(&self) -> &Rejections {
         &self.0.rejections
     }
 
-    /// Counts a response, but not toward the objective.
+    /// Counts a response by route and status class, without affecting the service level objective.
     pub(crate) fn count_response(&self, route: &str, status: StatusCode) {
         let class = format!("{}xx", status.as_u16() / 100);
         self.0.responses.get_or_create(&[("route", route.to_owned()), ("class", class)]).inc();

@@ -5,8 +5,9 @@
 //!
 //! # Ownership
 //!
-//! Each storage location has a marker file, the [mark](MARK), that names the database that owns it.
-//! Only that database deletes objects, and only those whose names fit the system's [`Layout`].
+//! Each storage location has a marker file, the [mark](MARK), that names the database that owns the
+//! location. Only that database deletes objects, and it deletes only objects whose names fit the
+//! system's [`Layout`].
 //!
 //! | The location | [`Options::open`] |
 //! |---|---|
@@ -70,11 +71,11 @@ use self::reserve::Reserve;
 
 type Result<T, E = ObjectError> = std::result::Result<T, E>;
 
-/// The smallest part of an upload that S3 accepts. With its 10,000 parts, an object has up to 52
-/// GB.
+/// The size of each part of a multipart upload, which is the smallest size that S3 accepts. S3
+/// allows 10,000 parts, so an object can have up to 52 GB.
 const PART: usize = 5 << 20;
 
-/// The objects of a system. Cloning is cheap.
+/// A system's object storage. Cloning is cheap.
 #[derive(Clone, Debug)]
 pub struct Objects(Arc<Shared>);
 
@@ -84,10 +85,10 @@ struct Shared {
     /// `None` for S3.
     directory: Option<PathBuf>,
     layout: Layout,
-    /// The owner that the mark must name for this database to own the objects. `None` if the mark
-    /// is ignored.
+    /// This database's identity as an owner. The database owns the objects if the marker file
+    /// (`MARK`) names this owner. `None` if the marker file is ignored.
     owner: Option<Owner>,
-    /// Whether the mark named this owner when it was last read.
+    /// Whether the marker file named `owner` when the file was last read.
     is_owned: AtomicBool,
     reserve: Reserve,
     calls: Calls,
@@ -108,7 +109,8 @@ struct Shared {
 pub struct Layout {
     /// The name of the system.
     pub system: &'static str,
-    /// Returns whether the system could have chosen this name. It gets the name split at each `/`.
+    /// Returns whether an object name is one that the system uses. The argument is the name, split
+    /// at each `/`.
     pub is_own: fn(&[&str]) -> bool,
 }
 
@@ -118,7 +120,8 @@ impl Layout {
     }
 }
 
-/// Returns whether a part of a name consists of `length` hexadecimal digits.
+/// Returns whether `part`, a segment of an object name, consists of exactly `length` hexadecimal
+/// digits.
 pub fn is_hex(part: &str, length: usize) -> bool {
     part.len() == length && part.bytes().all(|byte| byte.is_ascii_hexdigit())
 }
@@ -126,7 +129,7 @@ pub fn is_hex(part: &str, length: usize) -> bool {
 /// The metadata of an object.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entry {
-    /// The whole name.
+    /// The object's full name, including its prefix.
     pub name: String,
     /// The size in bytes.
     pub size: u64,
@@ -152,8 +155,8 @@ impl Objects {
     /// Like `put`, but for objects of any size. Buffers about 5 MiB at a time, and returns the
     /// object's size.
     ///
-    /// If the stream fails, nothing is stored, and its error is returned. The time that the stream
-    /// takes does not count toward the timeout.
+    /// If the stream fails, nothing is stored, and the stream's error is returned. Time spent
+    /// waiting for the stream does not count toward the timeout.
     pub async fn put_stream<E: From<ObjectError>>(
         &self,
         name: &str,
@@ -267,7 +270,8 @@ impl Objects {
         }
     }
 
-    /// Deletes all objects below a prefix, and the half-written files that a crash has left there.
+    /// Deletes all objects below a prefix whose names fit the [`Layout`], and the half-written
+    /// files that a crash has left there.
     pub async fn delete_all(&self, prefix: &str) -> Result<()> {
         let Shared { store, directory, layout, calls, .. } = &*self.0;
         let layout = *layout;
@@ -404,8 +408,8 @@ impl<E, S: Stream<Item = Result<Bytes, E>> + Unpin> Parts<S> {
                 self.rest = piece;
             }
 
-            // Copy the bytes, because even a short slice can keep a large read buffer of the
-            // connection alive.
+            // Copy the bytes, because even a short slice can keep the connection's large read
+            // buffer alive.
             let length = self.rest.len().min(PART - part.content_length());
             part.extend_from_slice(&self.rest.split_to(length));
         }
@@ -414,7 +418,7 @@ impl<E, S: Stream<Item = Result<Bytes, E>> + Unpin> Parts<S> {
 }
 
 /// Validates an object name. Only accepts names that mean the same in all file systems and in S3,
-/// and that cannot escape the directory.
+/// and that cannot escape the storage directory.
 fn path(name: &str) -> Result<Path> {
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"/._-".contains(&byte);
     let is_valid = name.len() <= 240 && name.bytes().all(is_plain);

@@ -35,8 +35,9 @@ impl OptionalRedis {
         }
     }
 
-    /// Connects once, only to detect a wrong setup at startup. This is for a system that uses Redis
-    /// only through a [`Broadcast`](crate::Broadcast), which connects in the background.
+    /// Connects once, only to detect a misconfiguration at startup. Use this in a system that uses
+    /// Redis only through a [`Broadcast`](crate::Broadcast), which connects in the background and
+    /// so cannot report such errors at startup.
     ///
     /// # Errors
     ///

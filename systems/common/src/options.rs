@@ -1,4 +1,4 @@
-//! The command line that all systems share.
+//! The command-line options that the systems share.
 
 use std::io::stderr;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -12,7 +12,7 @@ use crate::db::{Db, POOL_SIZE, Schema};
 use crate::server::{ServerOptions, Signal};
 use crate::{Error, Registration, Running, server, start_log};
 
-/// Options of every system. All of them are optional.
+/// The options that most systems share. All of them are optional.
 #[derive(Clone, Debug, Default, clap::Args)]
 #[group(skip)]
 pub struct Options {
@@ -113,10 +113,10 @@ fn storage<O: Parser>(matches: &ArgMatches) -> Option<(crate::backup::Source, Op
     Some((crate::backup::Source { system, data, store, objects }, backup))
 }
 
-/// Reads the command line: the options of a system, and those of [`Registration`].
+/// Parses the command line, which has the system's options and the options of [`Registration`].
 fn command_line<O: Parser>() -> ArgMatches {
     // Copy only the arguments of `Registration`. Calling `augment_args` on the system's own command
-    // would also replace its description.
+    // would also replace that command's description in `--help`.
     let shared = Registration::augment_args(Command::default().next_help_heading("Discovery"));
     let command = O::command().args(shared.get_arguments());
 
@@ -161,8 +161,9 @@ pub fn size(text: &str) -> Result<u64, &'static str> {
 ///
 /// Prints `ready on http://ADDRESS` once the system serves requests, and adds the options of
 /// [`Registration`] to the command line. With the `store` feature, it also handles `--backup`, and
-/// checkpoints a SQLite database at shutdown, so that its main file is complete. For both, the clap
-/// command must have the same name that the system passes to `Options::open_db`.
+/// checkpoints a SQLite database at shutdown, so that the main database file is complete. The
+/// backup and the checkpoint find the database by the clap command's name, so that name must be the
+/// one that the system passes to `Options::open_db`.
 ///
 /// That name also determines the default for `--data`, such as `data/chat`, and the environment
 /// variables for `--store` and `--redis`, such as `CHAT_STORE` and `CHAT_REDIS`.

@@ -11,10 +11,10 @@ use http::{HeaderMap, HeaderValue};
 
 /// Returns whether a browser has sent this request on behalf of a page from another origin.
 ///
-/// Browsers only send `Sec-Fetch-Site` to HTTPS servers and to `localhost`. If it is missing,
-/// `Origin` (or else `Referer`) must match `Host`. Requests with none of these three headers are
-/// allowed, because other clients do not send them. A page can also send a `GET` without any of
-/// them, so a `GET` must never change anything.
+/// Browsers only send `Sec-Fetch-Site` to HTTPS servers and to `localhost`. If that header is
+/// missing, `Origin` (or else `Referer`) must match `Host`. A request without `Sec-Fetch-Site`,
+/// `Origin`, and `Referer` is allowed, because clients other than browsers do not send them. A page
+/// can also send a `GET` without any of them, so a `GET` must never change anything.
 pub fn is_foreign(headers: &HeaderMap) -> bool {
     if let Some(site) = headers.get("sec-fetch-site") {
         return site != "same-origin" && site != "none";

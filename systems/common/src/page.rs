@@ -69,10 +69,10 @@ impl Page {
         self
     }
 
-    /// Adds the header that all systems share. It lists the voussoir types that the page
-    /// demonstrates, each with the file in `systems` that uses it, such as
-    /// `("Cache", "shortener/src/cache.rs")`. In the arcade, the header links to these files, and
-    /// back to the arcade's page.
+    /// Adds the navigation bar that the systems' pages share. The bar lists the voussoir types that
+    /// the page demonstrates. Each item of `primitives` is a type and the file in `systems` that
+    /// uses it, such as `("Cache", "shortener/src/cache.rs")`. If the system runs inside the
+    /// `arcade` program, the bar links to these files, and back to the arcade's page.
     #[must_use]
     pub fn with_primitives(self, primitives: &'static [Primitive]) -> Self {
         Self { primitives, ..self }
@@ -95,8 +95,8 @@ impl Page {
     }
 
     fn allow(&mut self, script: &str) {
-        // Hash the script with `\n` line breaks, as browsers do. Git may have converted them to
-        // `\r\n` at checkout.
+        // Hash the script with `\n` line breaks, as browsers do. Git may have converted the line
+        // breaks to `\r\n` at checkout.
         let hash = BASE64_STANDARD.encode(Sha256::digest(script.replace("\r\n", "\n")));
         self.policy.extend([" 'sha256-", &hash, "'"]);
     }
@@ -104,8 +104,8 @@ impl Page {
 
 impl IntoResponse for Page {
     fn into_response(mut self) -> Response {
-        // Add the header now rather than when the page is created. The header links to the arcade,
-        // whose address is not known yet when the gateway creates its page.
+        // Add the navigation bar now rather than when the page is created. The bar links to the
+        // arcade, whose address is not known yet when the gateway creates its page.
         if !self.primitives.is_empty() {
             let start = format!("<body>\n{}", self.header());
             self.html = String::from_utf8_lossy(&self.html).replacen("<body>", &start, 1).into();

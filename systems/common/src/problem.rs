@@ -14,7 +14,7 @@ use voussoir::ratelimit::{Decision, Denied};
 
 use crate::origin;
 
-/// An error response. Each cause has its own type.
+/// An error response. Each cause of failure has its own `kind`, which is sent as the `type` field.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{detail}")]
 pub struct Problem {
@@ -116,7 +116,7 @@ pub fn invalid(field: &str, expected: impl fmt::Display) -> Problem {
     Problem::new(StatusCode::UNPROCESSABLE_ENTITY, "invalid-field", detail)
 }
 
-/// Rejects a body that is not JSON, or that has the wrong form.
+/// Rejects a body that is not valid JSON, or that does not have the expected structure.
 pub fn invalid_json(error: &serde_json::Error) -> Problem {
     let detail = format!("The body is not the expected JSON: {error}");
     Problem::new(StatusCode::BAD_REQUEST, "invalid-json", detail)
@@ -127,8 +127,8 @@ pub fn forbidden(detail: &str) -> Problem {
     Problem::new(StatusCode::FORBIDDEN, "forbidden", detail)
 }
 
-/// Rejects a request above a limit. `what` is a plural, such as `uploads`, and `seconds` is the
-/// time to wait.
+/// Rejects a request that exceeds a limit. `what` is a plural noun, such as `uploads`, and
+/// `seconds` is how long the client should wait.
 pub fn too_many(what: &str, seconds: u64) -> Problem {
     let detail = format!("There were too many {what}. Try again in {seconds} s.");
     Problem::new(StatusCode::TOO_MANY_REQUESTS, "too-many", detail).with_retry_after(seconds)
@@ -141,8 +141,8 @@ pub fn busy(what: &str, error: BulkheadError) -> Problem {
         return too_many(&format!("{what} at the same time"), 1);
     }
 
-    // Do not log this rejection, because a line for each one would add to the overload. The metrics
-    // count them.
+    // Do not log this rejection, because a line for each rejected request would add to the
+    // overload. The metrics count these requests.
     let detail = format!("The service has too many {what}. Try again later.");
     Problem::new(StatusCode::SERVICE_UNAVAILABLE, "overloaded", detail).with_retry_after(1)
 }

@@ -13,8 +13,8 @@ use tokio::runtime::Handle;
 /// The number of clock ticks per second, which is the unit of CPU times in `/proc`.
 const TICKS_PER_SECOND: f64 = 100.0;
 
-/// Returns a registry with the start time, the [usage](register_usage), and the metrics of this
-/// crate's modules.
+/// Returns a metrics registry with the process's start time and [resource usage](register_usage),
+/// and with the metrics of this crate's other modules.
 pub fn registry() -> Registry {
     let mut all = Registry::default();
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();

@@ -56,8 +56,8 @@ impl Registration {
         self,
         address: SocketAddr,
     ) -> Option<impl Future<Output = ()> + use<>> {
-        // Give each process a new id, so that the gateway does not hold the previous process's
-        // failures against it.
+        // Give each process a new id, so that the gateway does not count the failures of the
+        // previous process against the new one.
         let id = format!("{:08x}", RandomState::new().hash_one(address) as u32);
 
         let (cluster, token) = self.register.zip(self.register_token)?;
@@ -124,8 +124,9 @@ impl Lease {
         let host = self.cluster.host().unwrap_or_default();
         let own = self.address.ip();
         let name = format!("{host}:{}", self.cluster.port_u16().unwrap_or(80));
-        // Choose a gateway address of the same IP version as the system's. Either version works for
-        // a system that listens on `[::]`, because that also accepts IPv4.
+        // Choose a gateway address with the same IP version as the address on which the system
+        // listens. Either version works for a system that listens on `[::]`, because such a socket
+        // also accepts IPv4.
         let fits = |gateway: &SocketAddr| {
             gateway.is_ipv4() == own.is_ipv4() || own.is_ipv6() && own.is_unspecified()
         };

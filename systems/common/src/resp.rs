@@ -31,7 +31,7 @@ pub enum Reply {
     Null,
     /// A list.
     Array(Vec<Reply>),
-    /// Pairs, which RESP2 clients get as an array.
+    /// Key-value pairs. RESP2 has no maps, so its clients get an array instead.
     Map(Vec<(&'static str, Reply)>),
 }
 
@@ -88,7 +88,8 @@ impl Reply {
 /// that a client that sends one byte at a time cannot make it parse megabytes again for each byte.
 #[derive(Debug, Default)]
 pub struct Parser {
-    /// The positions of the complete arguments in the input.
+    /// The positions in the input of the current command's arguments, as far as they have arrived
+    /// completely.
     arguments: Vec<Range<usize>>,
 }
 
@@ -107,9 +108,9 @@ impl Parser {
         let empty_lines = input.iter().take_while(|byte| matches!(byte, b'\r' | b'\n')).count();
         input.advance(empty_lines);
 
-        // Accept `PING` as an inline command, because health checks and `redis-benchmark` send it.
-        // Reject all other inline commands, because any website could send those in the body of an
-        // HTTP request.
+        // Accept `PING` as an inline command (a line of plain text), because health checks and
+        // `redis-benchmark` send it that way. Reject all other inline commands, because any website
+        // could make a browser send them to this port in the body of an HTTP request.
         if input.starts_with(b"PING\r\n") {
             return Ok(Some(vec![input.split_to(6).freeze().slice(..4)]));
         }
@@ -126,8 +127,8 @@ impl Parser {
             }
         }
 
-        // Copy the arguments. If they were slices of the input, storing one would keep the whole
-        // input buffer in memory.
+        // Copy the arguments. If they were slices of the input, storing a single argument would
+        // keep the whole input buffer in memory.
         let copy = |range| Bytes::copy_from_slice(&input[range]);
         let arguments = take(&mut self.arguments).into_iter().map(copy).collect();
         input.advance(end);

@@ -72,7 +72,7 @@ impl<S: Clone + Send + Sync + 'static> Routes<S> {
         Self { router: Router::new(), table: Table::default() }
     }
 
-    /// Adds one [`Route`], or an array with one for each method.
+    /// Adds one [`Route`] at `path`, or an array of routes for different HTTP methods.
     ///
     /// # Panics
     ///
@@ -85,19 +85,19 @@ impl<S: Clone + Send + Sync + 'static> Routes<S> {
         self
     }
 
-    /// Sets the handler for all other paths. It has the default limits, and is listed with the path
-    /// `*`.
+    /// Sets the handler for requests that match no route. The handler has the default limits, and
+    /// is listed with the path `*`.
     pub fn fallback<H: Handler<T, S>, T: 'static>(mut self, handler: H) -> Self {
         self.router = self.router.fallback(handler);
         self.table.add(table::FALLBACK, None, RouteLimits::default());
         self
     }
 
-    /// Adds other routes.
+    /// Adds all routes of `other`.
     ///
     /// # Panics
     ///
-    /// Panics if both have a handler for the same method and path.
+    /// Panics if `self` and `other` both have a handler for the same method and path.
     pub fn merge(mut self, other: impl Into<Self>) -> Self {
         let other = other.into();
         self.router = self.router.merge(other.router);
@@ -116,8 +116,8 @@ impl<S: Clone + Send + Sync + 'static> Routes<S> {
         self
     }
 
-    /// Wraps the routes that have been added so far, and the fallback, in middleware. The server's
-    /// limits are applied before it.
+    /// Wraps the fallback and the routes that have been added so far in middleware. The server
+    /// applies its limits before the middleware runs.
     pub fn layer(self, layer: impl Middleware) -> Self {
         Self { router: self.router.layer(layer), table: self.table }
     }
@@ -139,8 +139,8 @@ impl<S: Clone + Send + Sync + 'static> Default for Routes<S> {
     }
 }
 
-/// Converts a plain axum router, whose routes all get the default limits. They cannot be listed, so
-/// `/.well-known/routes` reports that its list is incomplete.
+/// Converts a plain axum router, whose routes all get the default limits. axum cannot list these
+/// routes, so `/.well-known/routes` reports that its list is incomplete.
 impl<S> From<Router<S>> for Routes<S> {
     fn from(router: Router<S>) -> Self {
         Self { router, table: Table::incomplete() }

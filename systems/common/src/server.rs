@@ -105,7 +105,7 @@ pub struct Server {
 }
 
 impl Server {
-    /// Creates a server with these limits.
+    /// Creates a server with the limits in `options`.
     pub fn new(options: &ServerOptions) -> Self {
         Self {
             options: options.clone(),
@@ -120,8 +120,8 @@ impl Server {
         }
     }
 
-    /// Measures all routes and counts rejections. Adds `/metrics` for Prometheus, and `/healthz`,
-    /// which responds while the process works.
+    /// Records metrics for all routes, and counts rejections. Adds `/metrics` for Prometheus, and
+    /// `/healthz`, which responds as long as the process is running.
     pub fn metrics(self, metrics: &Metrics) -> Self {
         Self { metrics: Some(metrics.clone()), ..self.rejections(metrics.rejections()) }
     }
@@ -137,14 +137,15 @@ impl Server {
         Self { connections: Some(connections.clone()), ..self }
     }
 
-    /// Sets how the server responds to a request that its limits reject. No middleware of the
-    /// system sees such a request, so use this to add CORS headers, or to send the error format of
-    /// another protocol. Keep the problem's headers.
+    /// Sets how the server responds to a request that its limits reject. The system's own
+    /// middleware never sees a rejected request, so use this to add CORS headers, or to send the
+    /// error format of another protocol. `respond` should keep the headers of the `Problem`.
     pub fn rejection_response(self, respond: fn(Problem) -> Response) -> Self {
         Self { rejection_response: respond, ..self }
     }
 
-    /// Makes the extractors of [`accounts`](crate::accounts) work, and adds its routes.
+    /// Adds the routes of [`accounts`](crate::accounts), and lets handlers use that module's
+    /// extractors.
     #[cfg(feature = "accounts")]
     pub fn accounts(self, accounts: &crate::accounts::Accounts) -> Self {
         Self { accounts: Some(accounts.clone()), ..self }
@@ -153,8 +154,8 @@ impl Server {
     /// Makes `/readyz` fail while `is_up` returns `false`. `is_up` must not block.
     ///
     /// Only use this for a dependency without which the node can serve nothing useful. Nodes
-    /// usually share their dependencies, so during an outage, a load balancer would remove all of
-    /// them, even if they could still answer from their caches.
+    /// usually share their dependencies, so during an outage, a load balancer would remove all
+    /// nodes, even if they could still answer from their caches.
     pub fn needs(
         mut self,
         part: &'static str,
@@ -169,7 +170,8 @@ impl Server {
         Self { ignores_trailing_slash: true, ..self }
     }
 
-    /// Starts to serve `routes`. Other tasks of the system can share the shutdown.
+    /// Starts to serve `routes` until `shutdown` begins. The system's other tasks can use the same
+    /// `Shutdown`.
     ///
     /// # Errors
     ///
@@ -211,7 +213,8 @@ impl Server {
             shutdown: shutdown.clone(),
         });
 
-        // Turn off axum's body limit, because the admission middleware enforces each route's own.
+        // Turn off axum's body limit, because the admission middleware enforces a separate body
+        // limit for each route.
         let layers =
             (from_fn_with_state(admission, admission::respond), DefaultBodyLimit::disable());
         let http = Http1 {
@@ -251,7 +254,8 @@ impl Server {
         let needs: Arc<[Need]> = std::mem::take(&mut self.needs).into();
         routes = routes.route("/readyz", monitoring(async move || readiness(&needs)));
 
-        // Add the list's own route to a copy of the table first, so that the list includes itself.
+        // Add `ROUTE_LIST` to a copy of the table first, so that the list of routes includes
+        // itself.
         let mut table = routes.table.clone();
         let limits = RouteLimits { kind: Kind::Monitoring, ..RouteLimits::default() };
         table.add(ROUTE_LIST, Some(Method::GET), limits);

@@ -33,7 +33,8 @@ pub async fn within<F: Future>(traceparent: Option<String>, work: F) -> F::Outpu
     CURRENT.scope(header, work.instrument(span)).await
 }
 
-/// Returns whether a header has version 00 and ids that are not zero.
+/// Returns whether a `traceparent` header is well-formed, has version 00, and has a nonzero trace
+/// id and parent id.
 pub fn is_valid(header: &[u8]) -> bool {
     let is_hex = |text: &[u8]| text.iter().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'));
     let is_id = |text: &[u8]| is_hex(text) && text.iter().any(|byte| *byte != b'0');

@@ -1,8 +1,9 @@
-//! Mastodon's API, and the page. A handler validates its request, calls the domain logic or a
-//! query, and builds the response.
+//! Mastodon's API, and the routes of our web page. A handler validates its request, calls the
+//! domain logic or a query, and builds the response.
 //!
-//! The shared server code applies a rate limit to each route, and gives each client a fair share.
-//! The routes here only declare their cost, and the OAuth scope that they need.
+//! The shared server code applies a rate limit to each route, and gives each client a fair share of
+//! the server. The routes here only declare their cost in rate limit tokens, and the OAuth scope
+//! that they need.
 
 // What the handlers share.
 mod access;
@@ -40,10 +41,11 @@ use crate::app::App;
 use crate::error::{FeedError, Result};
 use access::Access;
 
-/// The cost of a request that returns a page or waits for a commit. Reading one row costs 1.
+/// The cost, in rate limit tokens, of a request that returns a page of results or waits for a
+/// commit. Reading one row costs 1.
 const PAGE: u32 = 3;
 
-/// The cost of a request that reads hundreds of rows, or hashes a password.
+/// The cost, in rate limit tokens, of a request that reads hundreds of rows or hashes a password.
 const HEAVY: u32 = 10;
 
 /// The response headers that a web client may read.
@@ -99,8 +101,8 @@ fn cors() -> CorsLayer {
         .max_age(Duration::from_secs(7200))
 }
 
-/// Builds the response to a request that the server rejects before it reaches a route. It needs its
-/// own CORS headers, or a web client would see a network error instead of, say, a 429.
+/// Builds the response to a request that the server rejects before any route sees it. This response
+/// needs its own CORS headers, or a web client would see a network error instead of, say, a 429.
 pub(crate) fn rejection_response(problem: Problem) -> Response {
     let problem = problem
         .with_header(ACCESS_CONTROL_ALLOW_ORIGIN, HeaderValue::from_static("*"))

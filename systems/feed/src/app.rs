@@ -63,7 +63,7 @@ impl App {
         db::users::insert_unless_named(&mut tx, id, name).await?;
         tx.commit().await?;
 
-        // Look the id up again instead of returning ours, because a concurrent request may have
+        // Look the id up again instead of returning `id`, because a concurrent request may have
         // inserted the user first.
         self.cache.user_named(name).await
     }

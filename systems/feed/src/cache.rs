@@ -28,14 +28,15 @@ use crate::user::{User, UserId};
 /// as typical ones.
 const POST_BYTES: u64 = 64 << 20;
 
-/// The capacity of the user caches, which is four times the number of demo users. It counts
-/// entries, because users are small and similar in size.
+/// The capacity of the user caches, which is four times the number of demo users. It is in entries
+/// rather than bytes, because users are small and similar in size.
 const USERS: u64 = 100_000;
 
-/// How long a count can be stale if the node that changed it cannot deliver its invalidation.
+/// How long a cached count, such as a post's likes, can be stale if the node that changed the count
+/// cannot deliver the invalidation.
 const TTL: Duration = Duration::from_secs(30);
 
-/// How long a count can be stale on a node that cannot reach Redis.
+/// How long a cached count, such as a post's likes, can be stale on a node that cannot reach Redis.
 const MAX_STALENESS: Option<Duration> = Some(Duration::from_secs(4));
 
 /// The caches of posts and users. Cloning is cheap.
@@ -119,7 +120,7 @@ impl RowCache {
     }
 
     /// Returns the numbers of users and posts. Counting scans all users, so concurrent requests
-    /// share one query (single flight, which prevents a cache stampede).
+    /// share one query to prevent a cache stampede.
     pub(crate) async fn totals(&self) -> Result<Totals> {
         let load = |()| async { Ok(db::users::totals(&self.0.db).await?) };
         self.0.totals.get_or_load_scoped_async(&(), load).await.map_err(loader_error)
@@ -150,8 +151,8 @@ fn loader_error(error: LoadError<FeedError>) -> FeedError {
     error.into_loader_error(FeedError::unavailable)
 }
 
-/// A transaction that, when it commits, invalidates every row that it has locked in the caches of
-/// all nodes. Callers therefore cannot forget an invalidation.
+/// A transaction that remembers which rows it has locked. When it commits, it invalidates those
+/// rows in the caches of all nodes, so callers cannot forget an invalidation.
 ///
 /// To avoid deadlocks, lock users first, then posts from the newest to the oldest, and then [take
 /// an id](crate::ids).

@@ -22,14 +22,14 @@ const BOB: UserId = UserId(2);
 /// The celebrity.
 const STELLA: UserId = UserId(3);
 
-/// The number of users per statement.
+/// The number of users that one SQL statement inserts.
 const BATCH: usize = 500;
 
 /// The age of the oldest post, in milliseconds.
 const HISTORY: i64 = 48 * 3600 * 1000;
 
-/// The timeout for one statement. It is long because a second node that starts meanwhile waits in
-/// one statement until the whole demo has been generated.
+/// The timeout for one SQL statement. It is long because if a second node starts while the demo is
+/// being generated, that node waits for the lock in a single statement.
 const TIMEOUT: Duration = Duration::from_secs(600);
 
 const NAMES: [&str; 12] = [
@@ -58,7 +58,8 @@ const REMARKS: [&str; 6] = [
     "More tomorrow.",
 ];
 
-/// Fills an empty database with this many users, and as many posts.
+/// Fills an empty database with `users` users and the same number of posts. Does nothing if `users`
+/// is 3 or less.
 pub(crate) async fn fill(db: &Db, users: u32) -> Result<(), DbError> {
     let users = i64::from(users);
     let mut tx = db.with_timeout(TIMEOUT).begin().await?;
@@ -103,14 +104,15 @@ impl Crowd {
         }
     }
 
-    /// Returns the id, the follower, and the author of each follow.
+    /// Chooses the authors that `follower` follows. Returns the id, the follower, and the author of
+    /// each follow.
     fn follows(&mut self, follower: UserId) -> Vec<(Cursor, UserId, UserId)> {
         let count = if follower <= STELLA { 150 } else { 20 };
         let mut authors: BTreeSet<_> = (0..count).map(|_| self.popular_user()).collect();
 
         for (author, followers) in [(ADA, 120), (BOB, 40), (STELLA, 20_000)] {
-            // Add one because the author is among these first users, and does not follow
-            // themselves.
+            // The users with the lowest ids follow this author. The author is one of them and
+            // cannot follow themselves, so include one extra user.
             if follower.0 <= followers + 1 {
                 authors.insert(author);
             }

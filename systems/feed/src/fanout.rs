@@ -27,11 +27,12 @@ use crate::post::{Delivery, Post, PostId};
 use crate::user::{User, UserId};
 use crate::{db, publish};
 
-/// The maximum backlog of fan-out jobs. Beyond it, new posts are pulled, which needs no job.
+/// The maximum backlog of fan-out jobs. Beyond this backlog, new posts use fan-out on read, which
+/// needs no job.
 const MAX_JOBS: i64 = 10_000;
 
-/// The maximum number of posts that one author can have in timelines. Further posts are pulled,
-/// which bounds the rows that we copy for a new follower.
+/// The maximum number of one author's posts that can be copied into timelines. Further posts use
+/// fan-out on read. This limits how many rows we copy when the author gets a new follower.
 const MAX_PUSHED: i64 = 1000;
 
 /// The number of followers that one job handles. Other writes get their turn between jobs.
@@ -40,7 +41,7 @@ const FOLLOWERS_PER_JOB: i64 = 1000;
 /// The number of timelines that one transaction trims or rebuilds.
 const TIMELINES_PER_BATCH: i64 = 200;
 
-/// The cursor for the first batch, which is smaller than every user id.
+/// The cursor for the first batch. It is smaller than every user id.
 const START: UserId = UserId(0);
 
 /// Decides whether an author's next post is pushed or pulled. The caller must have locked the
@@ -59,7 +60,7 @@ pub(crate) async fn choose(tx: &mut Tx, author: &User) -> Result<Delivery, DbErr
     }
 }
 
-/// Adds the first job for a new post, if it needs one.
+/// Enqueues the first fan-out job for a new post, unless the post uses fan-out on read.
 pub(crate) async fn start(tx: &mut Tx, post: &Post) -> Result<(), DbError> {
     if post.delivery == Delivery::Pushing {
         jobs::enqueue(tx, &Task::Push { post: post.id, author: post.author, after: START }).await?;
@@ -68,7 +69,7 @@ pub(crate) async fn start(tx: &mut Tx, post: &Post) -> Result<(), DbError> {
 }
 
 /// Enqueues the jobs that remove a deleted post's timeline rows and boosts. Readers already skip
-/// those, so the jobs only free space.
+/// those rows and boosts, so the jobs only free space.
 pub(crate) async fn undo(tx: &mut Tx, post: &Post) -> Result<(), DbError> {
     if post.delivery != Delivery::Pulled {
         db::timelines::begin_retraction(tx, post.id, post.author).await?;
@@ -81,8 +82,8 @@ pub(crate) async fn undo(tx: &mut Tx, post: &Post) -> Result<(), DbError> {
     Ok(())
 }
 
-/// Adds the first job that removes the posts before the [horizon](crate::retention) from all
-/// timelines.
+/// Enqueues the first of the jobs that trim all timelines, by removing posts older than the
+/// [retention horizon](crate::retention).
 pub(crate) async fn start_trimming(tx: &mut Tx) -> Result<(), DbError> {
     jobs::enqueue(tx, &Task::Trim { after: START }).await
 }
@@ -163,7 +164,7 @@ async fn run(app: &App, task: Task, attempt: &Attempt) -> Result<()> {
 
 async fn next_followers(tx: &mut Tx, author: UserId, after: UserId) -> Result<Batch, DbError> {
     // Lock the author, as unfollowing does. Otherwise, we could push the post to a user who is
-    // unfollowing right now, and it would stay in their timeline.
+    // unfollowing right now, and the post would stay in that user's timeline.
     db::users::lock(tx, author).await?;
     db::follows::next_followers(tx, author, after, FOLLOWERS_PER_JOB).await
 }

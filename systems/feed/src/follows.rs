@@ -1,5 +1,5 @@
 //! Following and unfollowing. Both update the follower's timeline in the same transaction, so the
-//! next page that they read is already correct.
+//! next timeline page that the follower reads is already correct.
 
 use crate::app::App;
 use crate::cache::Change;
@@ -9,8 +9,8 @@ use crate::ids::Cursor;
 use crate::notification::{Kind, Notification};
 use crate::user::{User, UserId};
 
-/// The maximum number of users that one user can follow. This bounds the work for a page of the
-/// feed, which has to look up each of them.
+/// The maximum number of users that one user can follow. This limits the work for a page of the
+/// feed, which has to look up each followed user.
 const MAX_FOLLOWING: i64 = 5000;
 
 /// Adds a follow, or changes whether an existing follow shows the author's boosts. A new follow

@@ -22,13 +22,13 @@ use crate::db;
 pub(crate) const LAYOUT: Layout = Layout::TWITTER;
 
 common::db::id!(
-    /// The position of an item in a list: the id of the post, like, or follow that has put it
-    /// there.
+    /// The position of an item in a list. This is the id of the post, like, or follow that added
+    /// the item to the list.
     pub(crate) Cursor
 );
 
-/// A page of a list (keyset pagination). Its bounds are ids and not offsets, so new items do not
-/// shift it.
+/// A page of a list (keyset pagination). The page's bounds are ids rather than offsets, so new
+/// items do not shift the page.
 ///
 /// A query returns the items newest first, or oldest first if `is_forward` is set.
 #[derive(Clone, Copy)]
@@ -50,9 +50,9 @@ pub(crate) struct IdQueue(Bulkhead);
 
 impl IdQueue {
     pub(crate) fn new() -> Self {
-        // Admit two transactions at a time, so that one can do its earlier statements while the
-        // other waits for the lock. The queue is modeled on the one for database connections, where
-        // these writes would otherwise wait.
+        // Admit two transactions at a time, so that one can run the statements that precede
+        // `next_id` while the other waits for the lock. The queue's limits are modeled on the queue
+        // for database connections, where these writes would otherwise wait.
         Self(Bulkhead::builder(2).queue(4096, Duration::from_secs(10)).build())
     }
 

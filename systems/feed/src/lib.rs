@@ -9,12 +9,13 @@
 //!    on read).
 //! 4. `ranking`: scores are pure functions, and a policy falls back to chronological order after a
 //!    timeout.
-//! 5. `cache`: lists hold only ids, and caches turn them into rows (hydration). A transaction
-//!    invalidates what it locks.
+//! 5. `cache`: lists hold only ids, and caches turn the ids into rows (hydration). A transaction
+//!    invalidates the cached copies of the rows that it locks.
 //! 6. `ids`: ids become visible in ascending order, so a client that polls with a cursor misses
 //!    nothing.
-//! 7. `rate_limit`: all nodes share one limit for the changes of each user.
-//! 8. `retention`: timelines keep two weeks, and files without a post are deleted.
+//! 7. `rate_limit`: each user has one rate limit for writes, which all nodes share.
+//! 8. `retention`: timelines keep the posts of the last two weeks, and uploaded files that belong
+//!    to no post are deleted.
 //!
 //! `api` has Mastodon's protocol, and `db` has all SQL. To follow a new post, start in
 //! `api/publish.rs`. To follow a page of the feed, start in `api/timelines.rs`.
@@ -41,7 +42,7 @@ mod reactions;
 mod text;
 mod user;
 
-// The parts that every system has.
+// The parts that most of the reference systems have.
 mod api;
 mod app;
 mod db;

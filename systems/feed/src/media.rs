@@ -102,16 +102,16 @@ impl MediaStore {
         Ok(tx.commit().await?)
     }
 
-    /// Discards an upload whose request has failed. Its owner never learns its id, so it could not
-    /// be used anyway.
+    /// Discards an upload whose request has failed. The owner never learns the upload's id, and so
+    /// could not use it anyway.
     pub(crate) async fn abandon(&self, id: MediaId) -> Result<(), DbError> {
         let mut tx = self.db.begin().await?;
         self.discard(&mut tx, id).await?;
         tx.commit().await
     }
 
-    /// Hides a file and frees its part of the quota. [`delete_unused`](Self::delete_unused) deletes
-    /// it later.
+    /// Hides a file, and releases its bytes from the owner's quota.
+    /// [`delete_unused`](Self::delete_unused) deletes the file later.
     pub(crate) async fn discard(&self, tx: &mut Tx, id: MediaId) -> Result<(), DbError> {
         if let Some((owner, size @ 1..)) = db::media::discard(tx, id).await? {
             self.quota.release(tx, &owner.to_string(), size).await?;
@@ -119,7 +119,8 @@ impl MediaStore {
         Ok(())
     }
 
-    /// Deletes the files of deleted posts, and the uploads that no post has used in time.
+    /// Deletes the files of deleted posts, and the uploads that were not attached to a post within
+    /// 24 hours.
     pub(crate) async fn delete_unused(&self) -> Result<()> {
         loop {
             let mut tx = self.db.begin().await?;

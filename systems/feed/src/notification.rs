@@ -1,8 +1,8 @@
 //! A notification about a new follower, a mention, or a reaction.
 //!
 //! A notification is stored in the same transaction as the follow, post, or reaction that caused
-//! it, and shares its id. Notifications are therefore never lost, and they [become visible in
-//! order](crate::ids).
+//! it, and has the same id as that cause. Notifications are therefore never lost, and they [become
+//! visible in order](crate::ids).
 
 use crate::ids::Cursor;
 use crate::post::PostId;

@@ -24,8 +24,8 @@ pub struct Options {
     /// Show posts and profiles only to users who have signed in
     #[arg(long)]
     pub members_only: bool,
-    /// Number of followers from which an author's new posts are pulled (fan-out on read) instead of
-    /// pushed [default: the stored value, initially 10000]
+    /// Follower count at or above which an author's new posts are pulled (fan-out on read) instead
+    /// of pushed [default: the stored value, initially 10000]
     #[arg(long, value_name = "NUMBER")]
     pub pull_from: Option<u32>,
     /// Rate limit for each user's changes, such as posts and likes. An upload counts as 10 changes

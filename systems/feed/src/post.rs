@@ -19,7 +19,7 @@ pub(crate) struct Post {
     pub(crate) likes: i64,
     pub(crate) boosts: i64,
     pub(crate) replies: i64,
-    /// The sum of the reactions, each of which decays with its age.
+    /// The sum of the weights of the post's reactions. Each weight decays as the reaction ages.
     pub(crate) weight: Option<DecayedWeight>,
 }
 
@@ -38,7 +38,8 @@ impl Post {
     }
 }
 
-/// How a post reaches the followers of its author. Readers pull each post that is not `Pushed`.
+/// How a post reaches the followers of its author. Unless a post is `Pushed`, readers fetch it from
+/// the author's posts (fan-out on read).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Delivery {

@@ -29,8 +29,9 @@ pub(crate) struct Draft {
     pub(crate) idempotency_key: Option<String>,
 }
 
-/// Stores a post, and returns its id. A retry or a repeated boost returns the id of the original
-/// instead.
+/// Stores a post, and returns its id. If the request is a retry with the same idempotency key, or
+/// the author has already boosted the same post, returns the id of the author's earlier post or
+/// boost instead.
 pub(crate) async fn add(app: &App, author: UserId, draft: Draft) -> Result<PostId> {
     let turn = app.ids.turn().await?;
     let mut change = app.cache.begin().await?;
@@ -122,7 +123,8 @@ async fn count_and_notify(tx: &mut Tx, post: &Post, target: Option<&Post>) -> Re
     Ok(db::notifications::insert(tx, &notification, &recipients).await?)
 }
 
-/// Deletes a post of `author`, if it exists. Jobs remove its boosts and its rows in timelines.
+/// Deletes a post of `author`, if it exists. Background jobs then remove the post's boosts, and
+/// take it out of the timelines.
 pub(crate) async fn delete(
     app: &App,
     change: &mut Change,
@@ -158,7 +160,8 @@ pub(crate) async fn unboost(app: &App, user: UserId, original: PostId) -> Result
     change.commit().await
 }
 
-/// Returns the kind of reaction that a reply or a boost counts as on its target.
+/// Returns whether a post counts as a boost or as a reply among the reactions to the post that it
+/// refers to.
 fn reaction_of(post: &Post) -> Reaction {
     if post.boost_of.is_some() { Reaction::Boost } else { Reaction::Reply }
 }

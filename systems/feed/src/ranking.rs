@@ -1,7 +1,7 @@
 //! Sorts a feed by age, reactions, relationship, kind of content, and diversity.
 //!
-//! A ranking is the part of a feed that is most likely to be slow or broken, and the feed is useful
-//! without it. So it runs behind a timeout and a bulkhead, and the caller falls back to
+//! Ranking is the part of a feed that is most likely to be slow or broken, and the feed is useful
+//! without it. So the ranking runs behind a timeout and a bulkhead, and the caller falls back to
 //! chronological order (graceful degradation).
 
 use std::collections::{HashMap, HashSet};
@@ -110,8 +110,9 @@ async fn rank_in_turn(app: &Arc<App>, reader: UserId, window: Window) -> Result<
 }
 
 async fn rank(app: &App, reader: UserId, window: Window) -> Result<Vec<PostId>> {
-    // Skip pushed posts from before the horizon, which are expensive to find and too old to rank
-    // well. Fall back to a complete page only if there are too few candidates to fill one.
+    // `Pull::NotPushed` skips old posts that `retention` has trimmed from the timelines, which are
+    // expensive to find and too old to rank well. Fall back to `timeline::page`, which includes
+    // them, only if there are too few candidates to fill a page.
     let newest = Window { limit: CANDIDATES, ..window };
     let mut ids = db::timelines::merge(&app.db, reader, newest, Pull::NotPushed).await?;
     if ids.len() < usize::from(window.limit) {
@@ -141,8 +142,8 @@ struct Candidate {
     score: f64,
 }
 
-/// Adds points to a post's weight. With forward decay, they lose value over time without the stored
-/// weight being updated.
+/// Adds points to a post's weight. The weight uses forward decay, so the points lose value over
+/// time without any update to the stored weight.
 pub(crate) fn add_points(weight: Option<DecayedWeight>, time: i64, points: f64) -> DecayedWeight {
     decay().add(nanos(time), weight, points)
 }
@@ -160,8 +161,8 @@ fn freshness(post: &Post, now: i64) -> f64 {
 /// Returns the score for a post's recent reactions. It grows logarithmically, so that celebrities
 /// do not crowd out the reader's friends.
 fn reactions(post: &Post, now: i64) -> f64 {
-    // Cap the weight at what the current counts are worth, because it still includes reactions that
-    // were undone, and can be inflated by a wrong clock.
+    // Cap the score at the points for the post's current likes, boosts, and replies. The stored
+    // weight still includes reactions that were undone, and can be inflated by a wrong clock.
     let at_most = post.likes as f64 * Reaction::Like.points()
         + post.boosts as f64 * Reaction::Boost.points()
         + post.replies as f64 * Reaction::Reply.points();
@@ -190,8 +191,8 @@ fn kind(post: &Post) -> f64 {
     }
 }
 
-/// Returns the ids, best first. A post appears only once even if it was boosted, and each further
-/// post by the same author has its score halved again.
+/// Returns the ids, best first. A post appears only once even if it was boosted. To mix authors, an
+/// author's second-best post gets half of its score, the third-best a quarter, and so on.
 fn diversify(mut candidates: Vec<Candidate>) -> impl Iterator<Item = PostId> {
     let best_first = |a: &Candidate, b: &Candidate| b.score.total_cmp(&a.score);
     candidates.sort_by(best_first);

@@ -1,9 +1,9 @@
-//! The rate limit for the changes of each user, such as posts, likes, and follows.
+//! The rate limit on each user's changes, such as posts, likes, and follows.
 //!
 //! The server already gives each client a fair share of a node. But one post can write 10,000 rows
-//! and notify 20 users, so changes have a much lower limit. If Redis is configured, the nodes count
-//! there, because a user could otherwise get the full limit on each node. While Redis is down, each
-//! node falls back to its own counts.
+//! and notify 20 users, so changes have a much lower limit. If Redis is configured, the nodes keep
+//! the counts in Redis, because a user could otherwise get the full limit on each node. While Redis
+//! is down, each node falls back to its own counts.
 
 use std::borrow::Cow;
 
@@ -25,8 +25,8 @@ pub(crate) fn layer(limit: Limit, redis: &OptionalRedis, db: &Db) -> Result<Rate
         // Put the database's id in the name, because two deployments can share a Redis server and
         // have users with the same id.
         let name = format!("feed-changes-{}", db.identity().id);
-        // Allow a long wait in the Redis client's queue, because a change is rejected if a busy
-        // node cannot send its check in time.
+        // Let checks wait a long time in the Redis client's queue. If a busy node cannot send a
+        // check in time, the user's request is rejected.
         let redis = redis.clone().with_queue_timeout(std::time::Duration::from_secs(10));
         let limiter = SharedLimiter::builder(name, limit).build(&redis)?;
         return Ok(RateLimitLayer::by_key(limiter, user).headers(HEADERS));

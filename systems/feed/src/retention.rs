@@ -1,8 +1,9 @@
 //! Removes old rows from the timelines, and files that no post uses.
 //!
-//! Timelines multiply each post by its followers, so they would soon be most of the database. They
-//! keep only the posts after the *horizon*. Readers [pull](crate::timeline) older pages, so a feed
-//! is still complete after a long absence.
+//! A post has a timeline row for each follower that it was pushed to, so timelines would soon be
+//! most of the database. They therefore keep only the posts that are newer than a cutoff time, the
+//! *horizon*. Older posts are [fetched from their authors](crate::timeline) on demand, so a feed is
+//! still complete after a long absence.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,8 +22,8 @@ const DAY_IN_MILLISECONDS: i64 = 24 * 3600 * 1000;
 /// Cleans up every minute. Never returns.
 pub(crate) async fn run(app: Arc<App>) {
     for minute in (0..24 * 60).cycle() {
-        // Let the cleanup use the disk's reserve, because it frees space and so has to work on a
-        // full disk.
+        // The cleanup frees space, so it has to work even on a full disk. Let it use the disk space
+        // that is held in reserve.
         if let Err(error) = disk::with_reserve(clean_up(&app, minute == 0)).await {
             tracing::warn!(%error, "cannot remove old rows and files");
         }
@@ -41,7 +42,8 @@ async fn clean_up(app: &App, is_first_of_day: bool) -> Result<()> {
 }
 
 async fn move_horizon(app: &App) -> Result<()> {
-    // Move the horizon in whole days, because each move triggers a pass over all timelines.
+    // Move the horizon (the cutoff time for timeline rows) in whole days, because each move
+    // triggers a pass over all timelines.
     let today = app.db.now().await? / DAY_IN_MILLISECONDS;
     let time = (today - TIMELINE_DAYS) * DAY_IN_MILLISECONDS;
 

@@ -8,7 +8,8 @@ use unicode_segmentation::UnicodeSegmentation;
 
 use crate::post::Content;
 
-/// What each URL adds to the length of a post. Clients count in the same way.
+/// The number of characters that each URL counts as in a post's length. Clients count in the same
+/// way.
 pub(crate) const URL_LENGTH: usize = 23;
 
 const MAX_HASHTAG_BYTES: usize = 200;
@@ -34,7 +35,7 @@ pub(crate) fn length(text: &str) -> usize {
     counted.graphemes(true).count()
 }
 
-/// Returns the lowercase names in words such as `@ada`.
+/// Returns the lowercase names of the users mentioned in `text`, such as `ada` for `@Ada`.
 pub(crate) fn mentions(text: &str) -> BTreeSet<String> {
     let names = tokens(text).filter_map(|(token, _)| match token {
         Token::Mention(name) => Some(name.to_ascii_lowercase()),
@@ -43,7 +44,7 @@ pub(crate) fn mentions(text: &str) -> BTreeSet<String> {
     names.collect()
 }
 
-/// Returns the lowercase names in words such as `#cats`.
+/// Returns the lowercase hashtags in `text`, such as `cats` for `#Cats`.
 pub(crate) fn hashtags(text: &str) -> BTreeSet<String> {
     let names = tokens(text).filter_map(|(token, _)| match token {
         Token::Hashtag(name) => Some(name.to_lowercase()),
@@ -117,7 +118,7 @@ fn tokens(mut rest: &str) -> impl Iterator<Item = (Token<'_>, &str)> {
     })
 }
 
-/// Returns the link at the start of a string, and its length in bytes.
+/// Returns the mention, hashtag, or URL at the start of `text`, and its length in bytes.
 fn link(text: &str) -> Option<(Token<'_>, usize)> {
     if let Some(rest) = text.strip_prefix('@') {
         let name = take_while(rest, |next| is_word(next) || next == '-');

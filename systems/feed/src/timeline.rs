@@ -23,8 +23,9 @@ use crate::user::UserId;
 pub(crate) async fn page(db: &Db, reader: UserId, window: Window) -> Result<Vec<PostId>, DbError> {
     let page = db::timelines::merge(db, reader, window, Pull::NotPushed).await?;
 
-    // Read the horizon after the page. Otherwise, it could move in between, and we would miss posts
-    // that were just trimmed.
+    // The horizon is the id up to which old posts have been trimmed from timelines. Read it after
+    // the page. Otherwise, it could move between the two reads, and we would miss the posts that
+    // were just trimmed.
     let horizon = db::settings::horizon(db).await?;
     if searched_after(&page, window) >= horizon {
         return Ok(page);

@@ -1,5 +1,5 @@
 //! A user, which Mastodon calls an account. The user's password and tokens are stored separately,
-//! in the `common` crate's account with the same name.
+//! by the `common` crate, in an account that has the same name as the user.
 
 common::db::id!(pub(crate) UserId);
 

@@ -1,4 +1,4 @@
-//! The parts of a node, which all requests share.
+//! The components of a node that all its requests share.
 
 use std::sync::Arc;
 

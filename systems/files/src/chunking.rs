@@ -17,8 +17,8 @@ pub(crate) const MAX_CHUNK: usize = 8_000_000;
 /// list of this many hashes still fits into the 2 MB limit for a JSON body.
 const MAX_CHUNKS: usize = 25_000;
 
-/// Returns the size of the first chunk. `bytes` is the rest of a file, or its next [`MAX_CHUNK`]
-/// bytes.
+/// Returns the size of the first chunk in `bytes`. Pass either the whole rest of the file, or the
+/// next [`MAX_CHUNK`] bytes of it.
 pub(crate) fn first_chunk(bytes: &[u8]) -> usize {
     FastCDC::new(bytes, MIN_CHUNK, AVERAGE_CHUNK, MAX_CHUNK).cut(0, bytes.len()).1
 }
@@ -34,8 +34,8 @@ pub(crate) fn check_count(chunks: usize) -> Result<()> {
     Ok(())
 }
 
-/// Returns the constants that the page's script needs to find the same chunk boundaries. Each
-/// 64-bit number is split into two 32-bit halves for JavaScript.
+/// Returns the constants that the web page's script needs to find the same chunk boundaries as the
+/// server. Each 64-bit number is split into two 32-bit halves for JavaScript.
 pub(crate) fn constants() -> Value {
     let halves = |number: u64| [(number >> 32) as u32, number as u32];
     let (strict, loose) = select_masks(AVERAGE_CHUNK, Normalization::Level1);

@@ -15,8 +15,8 @@ use crate::{dedup, files, quota};
 
 pub(crate) const MAX_COPIES: usize = 100;
 
-/// Saves a file over `base`, the content that the device has edited. If the path now has different
-/// content, saves the file as a conflict copy next to it.
+/// Saves a file that a device has edited, starting from the content `base`. If the path now has
+/// different content, saves the file as a conflict copy next to it.
 ///
 /// A file that was deleted meanwhile is recreated, with its folders. The request is idempotent.
 pub(crate) async fn save_or_copy(

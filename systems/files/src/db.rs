@@ -19,7 +19,8 @@ macro_rules! subtree {
     };
 }
 
-/// Expands to an SQL condition that is true for a row of `chunks` if some version uses that chunk.
+/// Expands to an SQL condition that is true for a row of `chunks` if some file version uses that
+/// chunk.
 macro_rules! chunk_is_used {
     () => {
         " exists(select 1 from parts

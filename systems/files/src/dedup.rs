@@ -93,8 +93,8 @@ async fn adopt(tree: &Tree, upload: &UploadId, chunk: &Chunk, object: &ObjectNam
     Ok(is_added)
 }
 
-/// Deletes an object that was not adopted. This checks first, because the commit that adopts the
-/// object may have succeeded even though it reported an error.
+/// Deletes an object, unless a chunk has adopted it. The check is needed because the transaction in
+/// `adopt` may have committed even though it reported an error.
 async fn abandon(tree: &Tree, object: ObjectName) -> Result<()> {
     if db::loose_objects::condemn(&tree.app.db, &object).await? {
         tree.app.objects.delete(&object.0).await?;
@@ -136,9 +136,9 @@ async fn add(tx: &mut TreeTx, chunk: &Chunk) -> Result<bool> {
     Ok(db::chunks::insert(tx, chunk).await?)
 }
 
-/// Fails with 429 if a user's released chunks exceed twice the quota, which means that the garbage
-/// collection has fallen behind (backpressure). The collection normally keeps them within the size
-/// of the quota, and one purge can add as much again.
+/// Fails with 429 if a user's released (unused, but not yet deleted) chunks exceed twice the quota,
+/// which means that the garbage collection has fallen behind (backpressure). The collection
+/// normally keeps them below the quota, and one purge can release another quota's worth.
 fn check_backlog(tx: &TreeTx) -> Result<()> {
     if tx.counters.retained / 2 > tx.policy.quota {
         return Err(problem::too_many("purged files that wait for their deletion", 1).into());
@@ -146,8 +146,9 @@ fn check_backlog(tx: &TreeTx) -> Result<()> {
     Ok(())
 }
 
-/// Returns the sizes of those chunks that exist and are usable, and charges any released ones to
-/// the quota again. The transaction must then hold the chunks, or use them in a version.
+/// Looks up `hashes`, and returns the size of each chunk that exists and is usable. A chunk that
+/// had been released counts against the quota again. The transaction must then hold the chunks, or
+/// use them in a version.
 async fn claim(tx: &mut TreeTx, hashes: &[Hash]) -> Result<HashMap<Hash, u64>> {
     let usable = db::chunks::usable(tx, hashes).await?;
     if !usable.is_empty() {
@@ -164,7 +165,8 @@ fn charge_again(tx: &mut TreeTx, cost: u64) -> Result<()> {
 }
 
 /// Returns the hashes of the chunks that the owner does not have, without duplicates. The chunks
-/// that the owner does have are held for the upload.
+/// that the owner does have get a hold, which keeps the garbage collection from deleting them
+/// during the upload.
 pub(crate) async fn missing(tree: &Tree, mut hashes: Vec<Hash>) -> Result<Vec<Hash>> {
     let mut tx = tree.begin().await?;
     let mut known = claim(&mut tx, &hashes).await?;
@@ -211,7 +213,8 @@ async fn add_parts(tx: &mut TreeTx, parts: &[(&Hash, u64)]) -> Result<Content> {
 
     // Check the quota (one row per part, plus one for the version) before inserting. Otherwise, a
     // user who is over quota could keep the database busy for free with thousands of rows that are
-    // rolled back. A list that is already stored needs no new rows.
+    // rolled back. If the same list of parts is already stored, it needs no new rows, so it is
+    // allowed.
     if let Err(error) = quota::check(tx, ROW * (parts.len() as u64 + 1))
         && !db::parts::exists(tx, &id).await?
     {
@@ -223,7 +226,7 @@ async fn add_parts(tx: &mut TreeTx, parts: &[(&Hash, u64)]) -> Result<Content> {
     Ok(Content { id, size: parts.last().map_or(0, |&(_, stop)| stop) })
 }
 
-/// Removes those `contents` that no version uses anymore, and releases their chunks.
+/// Removes each of `contents` that no version uses anymore, and releases its chunks.
 pub(crate) async fn remove_contents(tx: &mut TreeTx, contents: &[ContentId]) -> Result<()> {
     let hashes = db::parts::delete_unused(tx, contents.iter()).await?;
     quota::refund(tx, ROW * hashes.len() as u64);
@@ -231,14 +234,16 @@ pub(crate) async fn remove_contents(tx: &mut TreeTx, contents: &[ContentId]) -> 
     release(tx, &hashes).await
 }
 
-/// Ends a batch of holds, and releases their chunks. Returns false if there were none.
+/// Deletes one batch of the selected holds, and releases the chunks that nothing else needs.
+/// Returns false if there were no holds to delete.
 pub(crate) async fn end_holds(tx: &mut TreeTx, holds: Holds<'_>) -> Result<bool> {
     let hashes = db::holds::delete(tx, holds).await?;
     release(tx, &hashes).await?;
     Ok(!hashes.is_empty())
 }
 
-/// Ends all selected holds, in a series of short transactions. This also works on a full disk.
+/// Deletes the selected holds on chunks, in a series of short transactions. This also works on a
+/// full disk.
 pub(crate) async fn discard(tree: &Tree, holds: Holds<'_>) -> Result<()> {
     disk::with_reserve(async {
         loop {
@@ -253,7 +258,7 @@ pub(crate) async fn discard(tree: &Tree, holds: Holds<'_>) -> Result<()> {
     .await
 }
 
-/// Releases those of the given chunks that no version or upload needs, and refunds their quota.
+/// Releases each chunk in `hashes` that no version or upload needs, and refunds its quota.
 async fn release(tx: &mut TreeTx, hashes: &[Hash]) -> Result<()> {
     if hashes.is_empty() {
         return Ok(());

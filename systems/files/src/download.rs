@@ -20,10 +20,10 @@ use crate::ids::ContentId;
 use crate::tree::Tree;
 
 /// The number of chunks that a download reads and verifies concurrently. Downloads through share
-/// links read only one at a time, so that many more of them fit into memory.
+/// links read only one chunk at a time, so that many more such downloads fit into memory.
 const READ_AHEAD: usize = 3;
 
-/// Returns a response body that streams `range` of a content.
+/// Returns a response body that streams the bytes in `range` of a file's content.
 ///
 /// The first chunk is read right away, so that an error there can still become an error response.
 /// After a later error, the connection ends before the announced length is reached.
@@ -62,8 +62,8 @@ fn parts(tree: Tree, content: ContentId, range: Range<u64>) -> impl Stream<Item 
             page = tree.on_behalf(read).await?.into_iter();
         }
 
-        // A part can be missing if the version was purged during the download. Fail then, instead
-        // of leaving a gap.
+        // A part can be missing if this version of the file was purged during the download. Fail in
+        // that case, instead of leaving a gap.
         let part = page.next().filter(|part| part.range.contains(&range.start));
         let part = part.ok_or(Error::NotFound)?;
         range.start = part.range.end;

@@ -19,7 +19,7 @@ pub(crate) struct Entry {
     pub(crate) size: u64,
     /// The modification time that the client has supplied, in milliseconds since the Unix epoch.
     pub(crate) modified: i64,
-    /// The time of the change.
+    /// The time at which the server stored this version, in milliseconds since the Unix epoch.
     pub(crate) at: i64,
     /// The entry's WebDAV properties, which are only kept for the current version.
     #[serde(skip)]
@@ -35,8 +35,8 @@ pub(crate) enum Kind {
     #[default]
     Folder,
     Deleted,
-    /// A record that a device tried to delete the path, but that it was kept because another device
-    /// had changed it.
+    /// A record of a refused deletion: a device tried to delete the path, but the server kept it
+    /// because another device had changed it.
     Kept,
 }
 

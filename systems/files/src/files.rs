@@ -39,8 +39,8 @@ pub(crate) fn check_writable(tx: &TreeTx, path: &FilePath, old: Option<&Entry>) 
     }
 }
 
-/// Replaces the [`occupant`] of a path with a file. `modified` is the modification time that the
-/// client has supplied.
+/// Saves a file at `path`, replacing `old`, which is the path's current [`occupant`]. `modified` is
+/// the modification time that the client has supplied.
 pub(crate) async fn save(
     tx: &mut TreeTx,
     path: &FilePath,

@@ -1,9 +1,10 @@
-//! Garbage collection: ends the holds of abandoned uploads, and deletes released chunks.
+//! Garbage collection. It frees the chunks that abandoned uploads still hold, and deletes
+//! *released* chunks, which no file version or upload needs anymore.
 //!
 //! A released chunk is kept for as long as database backups may need it. But if a user's released
-//! chunks exceed the size of the quota, the oldest are deleted early. Otherwise, a user could fill
-//! the disk by uploading and purging, unless we charged for released chunks, which the user has no
-//! way to free.
+//! chunks add up to more than the quota, the oldest are deleted early. Otherwise, a user could fill
+//! the disk by uploading and purging. Counting released chunks against the quota would not be fair,
+//! because the user has no way to free them.
 //!
 //! Each step is idempotent, so all nodes can collect garbage at once, and a crash only postpones
 //! the work.
@@ -29,7 +30,7 @@ use crate::ids::{ObjectName, Owner};
 use crate::quota::chunk_cost;
 use crate::tree::Tree;
 
-/// The number of chunks that one transaction deletes.
+/// The maximum number of chunks that one transaction deletes.
 const BATCH: usize = 200;
 
 /// The number of objects that are deleted concurrently.
@@ -88,8 +89,8 @@ pub(crate) async fn run(app: Arc<App>) {
         .await;
 }
 
-/// Queues the users who have garbage, and deletes the loose objects that are due, such as those
-/// left behind by a crash.
+/// Queues the users who have garbage. Also deletes the *loose* objects, which belong to no chunk,
+/// once their deletion is due. A crash can leave such objects behind.
 async fn scan(app: &App) -> Result<()> {
     for owner in db::owners::with_garbage(&app.db, app.policy.quota).await? {
         app.gc.add(owner);
@@ -107,7 +108,7 @@ async fn scan(app: &App) -> Result<()> {
     Ok(())
 }
 
-/// Collects one batch, and queues the user again if there may be more.
+/// Collects one batch of a user's garbage, and queues the user again if there may be more.
 async fn collect(tree: &Tree) -> Result<()> {
     let mut tx = tree.begin().await?;
     let had_holds = dedup::end_holds(&mut tx, Holds::Expired).await?;
@@ -125,7 +126,8 @@ async fn collect(tree: &Tree) -> Result<()> {
     Ok(())
 }
 
-/// Deletes the rows of some released chunks. Returns their objects, or `None` if no chunk is due.
+/// Deletes the rows of up to `BATCH` released chunks. Returns the names of their objects for the
+/// caller to delete, or `None` if no chunk is due for deletion.
 async fn evict(tx: &mut TreeTx) -> Result<Option<Vec<ObjectName>>> {
     let mut hashes = Vec::new();
     let mut objects = Vec::new();

@@ -60,7 +60,8 @@ async fn restore_file(tx: &mut TreeTx, old: Entry) -> Result<Entry> {
     files::save(tx, &old.path, current, content, None).await
 }
 
-/// Brings back what a subtree had at a version. Nothing that exists now is replaced.
+/// Restores the entries below `path` that existed at the version `as_of` and are missing now.
+/// Nothing that exists now is replaced.
 async fn restore_missing(tx: &mut TreeTx, path: &FilePath, as_of: Version) -> Result<()> {
     locking::check(tx, path, Access::Bind)?;
     let (entries, cost) = db::versions::measure_missing(tx, path, as_of, MAX_ENTRIES + 1).await?;
@@ -80,9 +81,9 @@ async fn restore_missing(tx: &mut TreeTx, path: &FilePath, as_of: Version) -> Re
 
 /// Restores one page of entries, and creates their folders if necessary.
 ///
-/// `obstacles` collects the files that now occupy the path of a former folder. Entries below them
-/// cannot be restored, and are skipped without a query. They cost no quota, so a user could
-/// otherwise keep the database busy for free.
+/// `obstacles` collects the files that now occupy the path of a former folder. Entries below such a
+/// file cannot be restored, and are skipped without a query. Skipped entries cost no quota, so with
+/// a query for each, a user could keep the database busy for free.
 async fn restore_page(
     tx: &mut TreeTx,
     page: Vec<Entry>,
@@ -106,8 +107,9 @@ async fn restore_page(
                 continue;
             }
 
-            // The parent folder is missing, for example because its version was purged. Write the
-            // pending entries, which may include its ancestors, and then create it.
+            // The parent folder is missing, for example because its version was purged. First write
+            // the entries in `restored`, which may include ancestors of that folder, and then
+            // create the folder.
             files::add_versions(tx, &mut restored).await?;
             restored.clear();
             match files::add_ancestors(tx, &entry.path).await {

@@ -29,7 +29,7 @@ macro_rules! text_id {
 }
 
 db::id!(
-    /// The number of a change. Each tree counts from 1.
+    /// The number of a change to a user's file tree. Each tree numbers its changes from 1.
     pub(crate) Version
 );
 
@@ -56,8 +56,9 @@ text_id!(
 );
 
 impl ContentId {
-    /// Hashes the chunks' hashes, and returns the first half of the result. With the full hash, the
-    /// litmus test suite would truncate its `If` header.
+    /// Hashes the chunks' hashes, and returns the first half of the result. The full hash would
+    /// make the `ETag` so long that litmus, a WebDAV test suite, would truncate the `If` header
+    /// that it sends.
     pub(crate) fn of<'a>(chunks: impl Iterator<Item = &'a Hash>) -> Self {
         let all = chunks.fold(Sha256::new(), |all, chunk| all.chain_update(chunk.as_str()));
         Self(hex::encode(&all.finalize()[..16]))

@@ -4,28 +4,32 @@
 //!
 //! 1. `chunking`: content-defined chunking splits a file, so a small change produces few new
 //!    chunks.
-//! 2. `upload`: the page splits a file itself. For a WebDAV client, the server splits it while it
-//!    arrives.
-//! 3. `dedup`: each chunk is stored once, and an upload holds it until a version uses it.
-//! 4. `files`: one transaction makes the list of chunks the next version. `subtrees` copies, moves,
-//!    and deletes such lists.
+//! 2. `upload`: the web page splits a file into chunks in the browser. For a WebDAV client, the
+//!    server splits the file as it arrives.
+//! 3. `dedup`: each of a user's chunks is stored once. An unfinished upload keeps its chunks from
+//!    being deleted until a file version uses them.
+//! 4. `files`: one transaction stores the list of chunks as the file's next version. `subtrees`
+//!    copies, moves, and deletes such lists.
 //! 5. `sync`: a broadcast wakes the other devices, which ask for the changes after their cursor
 //!    (long polling).
-//! 6. `download`: only the chunks of a range are read, and each is checked against its hash.
-//! 7. `gc`: after the owner has purged the version, the garbage collection deletes its chunks.
+//! 6. `download`: only the chunks in the requested byte range are read, and each is checked against
+//!    its hash.
+//! 7. `gc`: after the owner has purged a version, garbage collection deletes the chunks that are no
+//!    longer needed.
 //!
 //! Six more ideas surround these steps:
 //!
 //! 8. `history`: earlier versions and deleted folders can be restored, until they are purged.
-//! 9. `quota`: it counts exactly what its owner can see and release.
-//! 10. `conflicts`: two edits give two files, and an edit wins against a deletion.
-//! 11. `preconditions`: the conditions of a request are evaluated in its transaction.
+//! 9. `quota`: a user's quota counts exactly the data that the user can see and free.
+//! 10. `conflicts`: two conflicting edits give two files, and an edit wins against a deletion.
+//! 11. `preconditions`: conditional headers such as `If-Match` are evaluated in the same
+//!     transaction as the write.
 //! 12. `locking`: WebDAV's locks are checked in that transaction, too.
 //! 13. `sharing`: a share link survives if its file is replaced within a minute, as when an editor
 //!     saves it. After that minute, a new file at the same path is not shared.
 //!
-//! `api` has the routes and WebDAV, and `db` has all SQL. Each request reaches the data through a
-//! `tree`.
+//! `api` has the routes and WebDAV, and `db` has all SQL. Requests reach the data through the
+//! `tree` module, which confines them to the files of one user.
 
 #![forbid(unsafe_code)]
 
@@ -58,7 +62,7 @@ mod properties;
 mod limits;
 mod verify;
 
-// The parts that every system has.
+// The supporting code: routes, shared state, SQL, errors, and options.
 mod api;
 mod app;
 mod db;

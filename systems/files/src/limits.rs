@@ -1,5 +1,5 @@
-//! Bulkheads for what the limits of `common` do not cover: the memory of transfers, and concurrent
-//! writes to one tree.
+//! Bulkheads for two things that the `common` crate does not limit: the memory used by uploads and
+//! downloads, and concurrent writes to one user's files.
 
 use std::time::Duration;
 
@@ -13,18 +13,18 @@ use voussoir::tower::PermitBody;
 const MAX_WAIT: Duration = Duration::from_secs(10);
 
 pub(crate) struct Limits {
-    /// Limits concurrent uploads, as the next field does for downloads. Each transfer holds about
-    /// four chunks in memory.
+    /// Limits concurrent uploads, and `downloads` does the same for downloads. Each transfer holds
+    /// about four chunks in memory.
     pub(crate) uploads: Bulkhead,
     pub(crate) downloads: Bulkhead,
     /// Limits concurrent WebDAV listings, each of which holds a page of entries until its client
     /// has read it.
     pub(crate) listings: Bulkhead,
-    /// Limits downloads and listings through each owner's share links. They have their own
-    /// bulkhead, so that strangers cannot block the owners.
+    /// Limits downloads and listings through each owner's share links. These requests have a
+    /// separate bulkhead, so that strangers cannot block the owner's own requests.
     pub(crate) visits: Bulkhead,
-    /// Limits each network's requests through share links, so that even ten networks cannot use up
-    /// an owner's `visits`.
+    /// Limits the share link requests from each IPv4 address or IPv6 prefix, so that even ten such
+    /// visitors cannot use up an owner's permits in `visits`.
     pub(crate) visitors: Bulkhead,
     /// Lets only two writes per owner reach the database: the running one, and the next in line. A
     /// row lock serializes a tree's writes anyway, and in PostgreSQL, each write that waits for
@@ -36,8 +36,8 @@ impl Limits {
     pub(crate) fn new() -> Self {
         Self {
             // The first number is the limit per key, which allows for a sync client's parallel
-            // transfers or a browser's six connections. The second is the total, which bounds
-            // memory use.
+            // transfers or a browser's six connections. The second number is the limit for all keys
+            // together, which bounds memory use.
             uploads: queued(8, 64),
             downloads: queued(8, 64),
             listings: queued(8, 256),

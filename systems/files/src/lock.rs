@@ -13,7 +13,7 @@ pub(crate) struct Lock {
     pub(crate) is_shared: bool,
     /// Whether the lock also covers everything below its root.
     pub(crate) is_deep: bool,
-    /// The `owner` element with which the client has described itself, or an empty string.
+    /// The client's description of itself, from the `owner` XML element, or an empty string.
     pub(crate) holder: String,
     /// The time until the lock expires.
     pub(crate) timeout: Duration,

@@ -19,13 +19,13 @@ const MAX_LOCKS: usize = 256;
 pub(crate) enum Access {
     /// Changes the content or the properties of a path.
     Modify,
-    /// Creates, removes, or replaces a path. This counts as changing its parent folder and
-    /// everything below it, too.
+    /// Creates, removes, or replaces a path. This also counts as changing the parent folder, and
+    /// everything below the path.
     Bind,
 }
 
-/// Fails unless the request has a token for each locked resource that it changes. One of several
-/// shared locks is enough.
+/// Fails unless the request has a lock token for each locked resource that it changes. If a
+/// resource has several shared locks, the token of any one of them is enough.
 pub(crate) fn check(tx: &TreeTx, path: &FilePath, access: Access) -> Result<()> {
     let parent = path.parent();
     let mut resources = vec![path];

@@ -10,7 +10,7 @@ use voussoir::duration;
 #[derive(Clone, Debug, clap::Parser)]
 #[command(version)]
 pub struct Options {
-    /// The options that all systems share.
+    /// The options that this system shares with most others.
     #[command(flatten)]
     pub service: common::Options,
     /// The options for accounts.
@@ -28,8 +28,8 @@ pub struct Options {
     /// How long an unfinished upload can be resumed, such as 12h
     #[arg(long, value_name = "DURATION", default_value = "24h", value_parser = duration::parse)]
     pub keep_uploads: Duration,
-    /// How long to keep the chunks of purged versions, so that database backups stay complete, such
-    /// as 168h
+    /// How long to keep the chunks of purged versions, such as 168h. Database backups need these
+    /// chunks to stay complete
     #[arg(long, value_name = "DURATION", default_value = "720h", value_parser = duration::parse)]
     pub keep_purged: Duration,
     /// Check all chunks, list the damaged versions, and exit. This can run while the server is

@@ -27,7 +27,7 @@ pub(crate) struct FilePath(String);
 db::newtype!(FilePath(String));
 
 impl FilePath {
-    /// Appends one name.
+    /// Returns this path with `name` appended. Fails if the name is invalid.
     pub(crate) fn child(&self, name: &str) -> Result<Self> {
         let name: String = name.nfc().collect();
         let is_plain = !name.contains(|character: char| character == '/' || character.is_control());
@@ -46,7 +46,8 @@ impl FilePath {
         Ok(Self(path))
     }
 
-    /// Appends the percent-encoded names of a URL.
+    /// Returns this path with the segments of a URL path appended, after percent-decoding each
+    /// segment.
     pub(crate) fn join_url(&self, url: &str) -> Result<Self> {
         let mut names = url.split('/').filter(|name| !name.is_empty());
         names.try_fold(self.clone(), |path, name| {
@@ -91,7 +92,8 @@ impl FilePath {
         encode(self.0.strip_prefix(&ancestor.0).unwrap_or_default())
     }
 
-    /// Returns a path such as `/notes (conflict 1).txt`. A long name is shortened to make room.
+    /// Returns the path for a conflicting copy of this file, such as `/notes (conflict 1).txt`. A
+    /// long name is shortened to make room for the suffix.
     pub(crate) fn conflict_copy(&self, number: usize) -> Result<Self> {
         let name = self.name();
         let parent = self.parent();

@@ -1,7 +1,8 @@
 //! Conditional requests: the headers of RFC 9110 (section 13), and the `If` header of RFC 4918
 //! (section 10.4).
 //!
-//! A write evaluates them in its transaction, so they still hold at the end of a slow upload.
+//! A write evaluates the conditions inside its transaction, so that they still hold at the end of a
+//! slow upload.
 
 use std::time::SystemTime;
 
@@ -51,12 +52,12 @@ pub(crate) enum State {
 /// A function that decides whether a lock's token satisfies an `If` condition on a path.
 type Applies = fn(&Lock, &FilePath) -> bool;
 
-/// The result of preconditions that do not fail.
+/// The outcome of evaluating preconditions, unless they fail with an error.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Verdict {
     Proceed,
-    /// The client has the current version. For methods other than `GET` and `HEAD`, that is a
-    /// failure.
+    /// The client already has the current version. For methods other than `GET` and `HEAD`, this
+    /// means that the precondition has failed.
     NotModified,
 }
 
@@ -67,8 +68,8 @@ impl Verdict {
 }
 
 impl Preconditions {
-    /// Evaluates the preconditions of a write to `target`, and submits their lock tokens to the
-    /// transaction.
+    /// Evaluates the preconditions of a write to `target`. Also stores the lock tokens from the
+    /// `If` header in the transaction.
     pub(crate) async fn check_write(&self, tx: &mut TreeTx, target: Option<&Entry>) -> Result<()> {
         if !self.lists.is_empty() {
             let entries = db::files::find_locked(tx, &self.resources()).await?;
@@ -81,8 +82,8 @@ impl Preconditions {
     pub(crate) async fn check_read(&self, tree: &Tree, target: &Entry) -> Result<Verdict> {
         if !self.lists.is_empty() {
             let entries = tree.find(&self.resources()).await?;
-            // For reads, also accept the token of a lock below the path, because webdavclient3
-            // sends a file's token even when it lists that file's folder.
+            // For reads, also accept the token of a lock below the path. When webdavclient3 lists a
+            // folder, it sends the lock token of a file in that folder.
             let applies =
                 |lock: &Lock, path: &FilePath| lock.covers(path) || path.contains(&lock.path);
             self.check_lists(&entries, &tree.locks().await?, applies)?;
@@ -90,7 +91,8 @@ impl Preconditions {
         self.evaluate(Some(target))
     }
 
-    /// Returns the submitted lock tokens. A token counts wherever it appears in the header.
+    /// Returns all lock tokens in the `If` header, regardless of which list or resource they belong
+    /// to.
     pub(crate) fn tokens(&self) -> impl Iterator<Item = &LockToken> {
         let conditions = self.lists.iter().flat_map(|list| &list.conditions);
         conditions.filter_map(|condition| match &condition.state {

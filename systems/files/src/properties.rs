@@ -14,11 +14,11 @@ pub(crate) struct Name {
 
 pub(crate) struct Property {
     pub(crate) name: Name,
-    /// The whole element, which declares all namespaces that it uses.
+    /// The property's whole XML element, including declarations of all namespaces that it uses.
     pub(crate) xml: String,
 }
 
-/// All properties of an entry, as JSON. Most requests never parse it.
+/// All properties of a file or folder, as a JSON string. Most requests never parse the string.
 #[derive(Clone, Debug)]
 pub(crate) struct Properties(String);
 

@@ -18,8 +18,8 @@ use crate::path::FilePath;
 /// the database.
 pub(crate) const ROW: u64 = 512;
 
-/// The number of path bytes for which a version is charged one more [`ROW`]. Long paths cost extra
-/// because the tables and their indexes store each path seven times.
+/// A version is charged one more [`ROW`] for every this many bytes in its path. Long paths cost
+/// extra because the tables and their indexes store each path seven times.
 pub(crate) const PATH_STEP: u64 = 64;
 
 pub(crate) fn version_cost(path: &FilePath) -> u64 {

@@ -21,11 +21,11 @@ use crate::path::FilePath;
 
 const MAX_LINKS: usize = 1000;
 
-/// How long a link stays suspended, which is the longest gap that we allow between an editor
-/// removing a file and replacing it.
+/// How long a share link stays suspended after its file disappears. An editor that saves by
+/// replacing the file must create the new file within this time.
 const SAVE_TIME: Duration = Duration::from_mins(1);
 
-/// Returns the link of a path, and creates it if necessary.
+/// Returns the share link for a path, and creates the link if necessary.
 pub(crate) async fn share(tx: &mut TreeTx, path: &FilePath) -> Result<Share> {
     if path.is_root() {
         return Err(Error::forbidden("The root folder cannot be shared."));
@@ -44,8 +44,8 @@ pub(crate) async fn revoke(tx: &mut TreeTx, path: &FilePath) -> Result<()> {
     if db::shares::delete(tx, path).await? { Ok(()) } else { Err(Error::NotFound) }
 }
 
-/// Handles the links of an entry that was deleted or moved away. A folder's links end, while a
-/// file's link is suspended.
+/// Updates the share links of an entry that was deleted or moved away. For a folder, deletes all
+/// links in its subtree. For a file, only suspends the link.
 pub(crate) async fn vacate(tx: &mut TreeTx, entry: &Entry) -> Result<()> {
     if entry.is_folder() {
         return Ok(db::shares::delete_subtree(tx, &entry.path).await?);
@@ -58,13 +58,14 @@ pub(crate) async fn vacate(tx: &mut TreeTx, entry: &Entry) -> Result<()> {
     Ok(())
 }
 
-/// Resumes the suspended links whose files have returned in time. This runs before each commit that
-/// adds a version, so it covers every way to create a file.
+/// Resumes each suspended link if a file has reappeared at its path before the suspension ran out.
+/// This runs before each commit that adds a version, so it covers every way to create a file.
 pub(crate) async fn resume_saved(tx: &mut TreeTx) -> Result<()> {
     if tx.counters.saves_until > tx.now {
-        // Allow twice `SAVE_TIME`. `tx.now` was read before this transaction waited for its lock,
-        // so a link that was suspended during the wait can end a little more than a minute after
-        // it.
+        // `resume` skips links whose suspension ends too far after `tx.now`. Allow twice
+        // `SAVE_TIME`, because `tx.now` was read before this transaction waited for its lock. A
+        // link that was suspended during that wait can end slightly more than `SAVE_TIME` after
+        // `tx.now`.
         db::shares::resume(tx, 2 * SAVE_TIME).await?;
     }
     Ok(())

@@ -1,8 +1,8 @@
 //! Copies, moves, and deletes a file, or a folder with everything in it. Each operation is atomic,
 //! and touches no chunks.
 //!
-//! All checks run before the first change. Work that is rolled back costs no quota, so a user could
-//! otherwise keep the database busy for free.
+//! All checks run before the first change. Otherwise, a user could keep the database busy with
+//! changes that are rolled back, and so never count toward the user's quota.
 
 use crate::db::files::Extent;
 use crate::db::{self, TreeTx};
@@ -24,7 +24,7 @@ pub(crate) enum Transfer {
     Move,
 }
 
-/// A subtree that has passed the checks for its deletion.
+/// A subtree that has been checked and is ready to be deleted.
 pub(crate) struct Deletion<'a> {
     root: &'a Entry,
     pub(crate) extent: Extent,
@@ -61,8 +61,8 @@ pub(crate) fn check_disjoint(from: &FilePath, to: &FilePath) -> Result<()> {
     Ok(())
 }
 
-/// Copies or moves `source` to a [disjoint](check_disjoint) path, and replaces its
-/// [occupant](files::occupant).
+/// Copies or moves `source` to the path `to`, and replaces the [`occupant`](files::occupant) of
+/// `to`, if there is one. The two paths must be [disjoint](check_disjoint).
 pub(crate) async fn transfer(
     tx: &mut TreeTx,
     transfer: Transfer,
@@ -131,7 +131,8 @@ pub(crate) fn check_count(entries: usize) -> Result<()> {
     Ok(())
 }
 
-/// Measures a subtree as if its path were `to`, and checks its limits.
+/// Measures the subtree at `path` as if it were located at `to`. Fails if the subtree has too many
+/// entries, or if one of its paths would be too long.
 async fn measure(tx: &mut TreeTx, path: &FilePath, to: &FilePath) -> Result<Extent> {
     let extent = db::files::measure(tx, path, to, MAX_ENTRIES + 1).await?;
     check_count(extent.entries)?;

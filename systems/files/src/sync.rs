@@ -15,8 +15,9 @@ use crate::tree::Tree;
 /// proxies time out.
 const MAX_WAIT: Duration = Duration::from_secs(25);
 
-/// Returns the cursor for a device that has seen all changes up to `seen`. It includes the epoch,
-/// because version numbers are reused after a backup is restored.
+/// Returns the cursor for a device that has seen all changes up to `seen`. Version numbers are
+/// reused after a backup is restored, so the cursor also includes the database's epoch, which
+/// changes with each restore.
 pub(crate) fn cursor(app: &App, seen: Version) -> String {
     format!("{}-{seen}", app.policy.epoch)
 }

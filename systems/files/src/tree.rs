@@ -1,5 +1,5 @@
-//! The files of one user. No route names an owner, so a request can reach only the tree of its
-//! account or of its link.
+//! The files of one user. No route takes an owner as a parameter, so a request can only reach the
+//! files of the signed-in account, or the files behind the share link that it uses.
 
 use std::sync::Arc;
 
@@ -35,8 +35,8 @@ impl Tree {
         Self { link: Some(link), ..Self::new(app, owner) }
     }
 
-    /// Returns whether the request has come through a link. Visitors cannot write, and see neither
-    /// locks, nor properties, nor the quota.
+    /// Returns whether the request has come through a share link. Such a visitor cannot write, and
+    /// cannot see locks, properties, or the quota.
     pub(crate) fn is_visitor(&self) -> bool {
         self.link.is_some()
     }
@@ -62,7 +62,7 @@ impl Tree {
         self.read(db::files::find(&self.app.db, &self.owner, paths)).await
     }
 
-    /// Returns a page of the entries in a folder whose paths follow `after`.
+    /// Returns one page of the entries in `folder`, starting after the path `after`.
     pub(crate) async fn children(&self, folder: &FilePath, after: &FilePath) -> Result<Vec<Entry>> {
         self.read(db::files::children(&self.app.db, &self.owner, folder, after)).await
     }
@@ -77,8 +77,8 @@ impl Tree {
     }
 
     /// Runs a query for entries, and then checks that the request's share link, if any, still
-    /// exists. Otherwise, a visitor could stall a request until private files have taken over the
-    /// shared path, and then read those.
+    /// exists. Otherwise, a visitor could stall a request until the link is gone and private files
+    /// are stored at the formerly shared path, and then read those files.
     async fn read(
         &self,
         entries: impl Future<Output = Result<Vec<Entry>, DbError>>,

@@ -159,7 +159,8 @@ struct Upload {
     /// The hashes of the stored chunks by their position.
     hashes: BTreeMap<usize, Hash>,
     has_holds: bool,
-    /// When the upload's holds were last extended, or when the upload began.
+    /// When the upload began, or when it last extended the holds that keep its chunks from being
+    /// garbage collected.
     held_since: Instant,
 }
 
@@ -194,7 +195,8 @@ impl Upload {
         Ok(())
     }
 
-    /// Stores the rest, and returns the list of chunks.
+    /// Stores the bytes that are still buffered, waits for all chunks, and returns their hashes in
+    /// order.
     async fn finish(&mut self) -> Result<Vec<Hash>> {
         while !self.buffer.is_empty() {
             self.cut().await?;
@@ -212,9 +214,9 @@ impl Upload {
         let full = mem::take(&mut self.buffer);
         let (end, mut full) = spawn_blocking(|| (first_chunk(&full), full)).await?;
 
-        // If the maximum number of chunks is being stored, wait for one to finish, and reuse its
-        // buffer. Allocating a new buffer for each chunk would spread them over the allocator's
-        // arenas, which hold on to the memory.
+        // If `CONCURRENCY` chunks are already being stored, wait for one to finish, and reuse its
+        // buffer. New buffers for each chunk would be spread over the allocator's arenas, which
+        // hold on to freed memory.
         let used = if self.running.len() < CONCURRENCY { None } else { self.join_next().await? };
         self.buffer = used.and_then(|chunk| chunk.try_into_mut().ok()).unwrap_or_default();
         self.buffer.clear();
@@ -236,7 +238,8 @@ impl Upload {
         Ok(())
     }
 
-    /// Waits until one of the running chunks is stored, and returns it.
+    /// Waits until one of the tasks has stored its chunk, and returns that chunk. Returns `None` if
+    /// no task is running.
     async fn join_next(&mut self) -> Result<Option<Bytes>> {
         let Some(stored) = self.running.join_next().await else { return Ok(None) };
         let Stored { position, hash, chunk } = stored??;
@@ -244,8 +247,9 @@ impl Upload {
         Ok(Some(chunk))
     }
 
-    /// Extends the upload's holds once half of their lifetime has passed. Otherwise, the first
-    /// chunks of a very slow upload could expire before it finishes.
+    /// Extends the holds that keep the upload's chunks from being garbage collected, once half of
+    /// their lifetime has passed. Otherwise, the first chunks of a very slow upload could expire
+    /// before it finishes.
     async fn extend_holds(&mut self) -> Result<()> {
         if self.has_holds && self.held_since.elapsed() > self.tree.app.policy.keep_uploads / 2 {
             self.held_since = Instant::now();
@@ -256,8 +260,8 @@ impl Upload {
         Ok(())
     }
 
-    /// Spawns a task that releases the upload's chunks. If that fails, the owner still sees them as
-    /// an unfinished upload.
+    /// Spawns a task that releases the upload's chunks. If the task fails, the chunks remain
+    /// visible to their owner as an unfinished upload.
     fn discard(&mut self) -> Option<JoinHandle<()>> {
         if !mem::take(&mut self.has_holds) {
             return None;
@@ -269,8 +273,8 @@ impl Upload {
         let mut running = mem::take(&mut self.running);
         let discard = self.tree.on_behalf(async move {
             let _permit = permit;
-            // Wait for the chunks that are still being stored, or they would add their holds after
-            // the cleanup.
+            // Wait for the chunks that are still being stored. Otherwise, they would be added to
+            // the upload after the cleanup below, and would not be released.
             while running.join_next().await.is_some() {}
             if let Err(error) = dedup::discard(&tree, Holds::Of(&id)).await {
                 tracing::warn!(%error, "cannot release the chunks of a failed upload");

@@ -7,8 +7,8 @@ use crate::db::chunks::Listed;
 use crate::options::Options;
 use crate::{db, download};
 
-/// Reads all chunks, and prints each version that has a damaged one. The next upload of a damaged
-/// chunk replaces it.
+/// Reads all chunks, and prints each file version that contains a damaged chunk. A damaged chunk is
+/// replaced the next time that the same content is uploaded.
 ///
 /// # Errors
 ///

@@ -66,8 +66,8 @@ async fn authorize(
         Some(rest) => rest.split('/').next().and_then(|cluster| state.token(cluster)),
         None => console.token.clone(),
     };
-    // Reading needs no token, except under `/requests/`: it shows the paths that clients have
-    // requested, which can contain secrets.
+    // Reading needs no token, except under `/requests/`. Those pages show the paths that clients
+    // have requested, which can contain secrets.
     let is_private = !request.method().is_safe() || request.uri().path().starts_with("/requests/");
     if is_private && !token.is_some_and(|token| has_token(request.headers(), &token)) {
         let reason = format_args!(

@@ -50,10 +50,10 @@ pub struct Config {
     /// with valid certificates still need it.
     #[serde(skip)]
     pub expired: Option<String>,
-    /// The address for clients.
+    /// The address on which the gateway listens for clients.
     pub listen: SocketAddr,
-    /// The path that the gateway itself answers with status 200, for a load balancer in front of
-    /// it.
+    /// A path for the health checks of a load balancer in front of the gateway. The gateway itself
+    /// answers it with status 200.
     pub health_page: Option<String>,
     /// How the gateway determines a client's IP address.
     pub client: Client,
@@ -124,7 +124,7 @@ pub struct ClientLimit {
     pub rate: Limit,
     /// The limits for clients that have a plan, by the name of the plan.
     pub plans: BTreeMap<String, Limit>,
-    /// The number of clients that each plan tracks before it forgets the least active ones.
+    /// How many clients the limiter tracks for each plan before it forgets the least active ones.
     pub max_keys: usize,
 }
 
@@ -135,7 +135,8 @@ pub struct Balance {
     /// The algorithm, such as `"least_connections"`.
     #[serde(deserialize_with = "value::algorithm")]
     pub algorithm: Algorithm,
-    /// The key for consistent hashing, which replaces the algorithm.
+    /// If set, the gateway chooses upstreams by consistent hashing of this key, instead of using
+    /// `algorithm`.
     pub hash: Option<HashKey>,
     /// With `hash`, the maximum load of an upstream as a multiple of the average (bounded loads).
     pub load_bound: Option<f64>,
@@ -149,9 +150,9 @@ pub struct Balance {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum HashKey {
-    /// The client.
+    /// The client's address.
     Client,
-    /// The path.
+    /// The request's path.
     Path,
 }
 
@@ -167,11 +168,12 @@ pub struct Log {
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Tls {
-    /// The address for clients that use TLS.
+    /// The address on which the gateway listens for clients that use TLS.
     pub listen: Option<SocketAddr>,
     /// If set, plain HTTP requests are redirected to HTTPS on this port.
     pub redirect_to_port: Option<NonZero<u16>>,
-    /// The certificates. The first one is for clients that name no host, or an unknown one.
+    /// The certificates. The first one is the default, for clients that ask for no host name or for
+    /// an unknown one.
     #[serde(rename = "certificate")]
     pub certificates: Vec<Certificate>,
 }
@@ -195,7 +197,8 @@ pub struct Certificate {
 pub struct Console {
     /// The address of the console.
     pub listen: SocketAddr,
-    /// The token for commands. Random if it is not set.
+    /// The bearer token that operators need for commands. If it is not set, the gateway generates a
+    /// random one.
     pub token: Option<String>,
     /// The host names of the console, in addition to `localhost` and IP addresses.
     pub hosts: Vec<String>,
@@ -231,9 +234,10 @@ pub struct Upstream {
     pub issuers: Option<PathBuf>,
     /// The cluster. All upstreams of a cluster provide the same service.
     pub cluster: String,
-    /// The share of requests, for the weighted algorithms.
+    /// The upstream's relative share of the requests, if the balancing algorithm uses weights.
     pub weight: u32,
-    /// The zone, for `balance.zone`.
+    /// The zone that the server runs in. The gateway prefers upstreams whose zone equals
+    /// `balance.zone`.
     pub zone: Option<String>,
     /// The priority: 0 for upstreams that are used first, and a higher number for standbys.
     pub priority: u8,

@@ -44,7 +44,8 @@ impl Demo {
         Ok(Self { servers, traffic: watch::Sender::new(traffic) })
     }
 
-    /// Replaces a configuration with `demo.toml`, except for `listen`, `console`, and `redis`.
+    /// Replaces `config` with the contents of `demo.toml`, but keeps its `listen`, `console`, and
+    /// `redis` options.
     pub(crate) fn configure(&self, config: &mut Config) {
         let mut text = include_str!("demo/demo.toml").to_owned();
         for Server { id, address, .. } in &self.servers {

@@ -60,12 +60,13 @@ use crate::protocol::headers;
 use crate::protocol::problem::Problem;
 use crate::upstream::context::RequestContext;
 
-/// A request message's buffer is charged to the client at this multiple of its size. These buffers
-/// move between threads, and each thread's allocator holds on to freed buffers for a while.
+/// A request message's buffer counts toward the client's memory limit at this multiple of its size.
+/// The multiple is needed because these buffers move between threads, and each thread's allocator
+/// holds on to freed buffers for a while.
 const BUFFER_COST: usize = 3;
 
-/// The extra bytes that are charged for each request message. They cover the send buffers, and the
-/// copy of the message's beginning that the policy keeps for retries.
+/// The extra bytes that each request message counts toward the client's memory limit. They cover
+/// the send buffers, and the copy of the message's beginning that is kept for retries.
 const SEND_COST: usize = 256 << 10;
 
 /// The translator between a route's REST API and its gRPC services.
@@ -142,8 +143,9 @@ impl Transcoder {
     }
 }
 
-/// Passes a request to a service that is always ready. Translates it if its route has a transcoder,
-/// unless it is a gRPC call that the transcoder forwards.
+/// Passes a request to `next`, which must always be ready. If the route has a transcoder, a REST
+/// request is first translated into a gRPC call, and a gRPC call is either forwarded unchanged or
+/// rejected.
 pub(crate) fn pass<S, B>(
     transcoder: Option<&Arc<Transcoder>>,
     request: Request<RequestBody>,
@@ -179,9 +181,11 @@ pub(crate) fn repeat_like_rest(policy: PolicyLayer) -> PolicyLayer {
     policy.idempotent(|call| method(call).is_idempotent()).hedge_if(|call| method(call).is_safe())
 }
 
-/// Rewrites an `earlier` error, such as the rate limiter's, in the JSON format of the API's other
-/// errors. Returns the problem if the response is one of the gateway's own errors, whether that is
-/// `earlier` or an error from the transcoder.
+/// If `earlier` holds an error from before the transcoder, such as the rate limiter's, rewrites the
+/// response in the JSON format of the API's other errors.
+///
+/// Returns the problem if the response is one of the gateway's own errors, whether it comes from
+/// `earlier` or from the transcoder.
 pub(crate) fn explain<B: From<Bytes>>(
     response: &mut Response<B>,
     earlier: Option<Problem>,
@@ -192,14 +196,14 @@ pub(crate) fn explain<B: From<Bytes>>(
     response.extensions().get::<Status>()?.problem
 }
 
-/// One request that has matched a binding.
+/// A REST request that has matched a binding, which maps an HTTP method and path to a gRPC method.
 #[derive(Clone, Debug)]
 struct Call {
     transcoder: Arc<Transcoder>,
     index: usize,
     context: Arc<RequestContext>,
-    /// The deadline from the client's `Grpc-Timeout` header. The policy enforces it until the
-    /// response headers arrive.
+    /// The deadline from the client's `Grpc-Timeout` header. The route's `Policy` enforces the
+    /// deadline until the response headers arrive.
     deadline: Option<Instant>,
 }
 
@@ -276,8 +280,8 @@ impl Call {
     }
 }
 
-/// Turns the head of a REST request into that of a gRPC call. Most of its headers become the call's
-/// metadata.
+/// Turns the head of a REST request into the head of a gRPC call. Most of the request's headers
+/// become the call's metadata.
 fn into_call(head: &mut Parts, binding: &Binding) {
     let method = std::mem::replace(&mut head.method, Method::POST);
     let uri = std::mem::replace(&mut head.uri, binding.target.clone());
@@ -289,8 +293,8 @@ fn into_call(head: &mut Parts, binding: &Binding) {
     headers::remove_if(&mut head.headers, |name| {
         name.starts_with("grpc-") && name != grpc::TIMEOUT
     });
-    // Remove headers whose names are valid in HTTP but not in gRPC, because servers may fail the
-    // call.
+    // Remove headers whose names are valid in HTTP but not in gRPC, because a server may reject a
+    // call that has such a header.
     let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
     headers::remove_if(&mut head.headers, |name| !name.bytes().all(is_allowed));
     for name in [ACCEPT_ENCODING, CONTENT_ENCODING, CONTENT_LENGTH, EXPECT, TRANSFER_ENCODING] {

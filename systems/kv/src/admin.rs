@@ -57,8 +57,8 @@ pub(crate) async fn status(peers: &Peers, node: &NodeId) -> Result<Status, Error
     }
 }
 
-/// Sends a request. On failure, returns only the reason, without the prefix for Redis clients, such
-/// as `UNAVAILABLE`.
+/// Sends a request. On failure, the error contains only the reason, without the prefix (such as
+/// `UNAVAILABLE`) that Redis clients would see.
 pub(crate) async fn call(peers: &Peers, to: &NodeId, request: Request) -> Result<Response, Error> {
     peers.call(to, request).await.map_err(|failure| failure.reason().into())
 }

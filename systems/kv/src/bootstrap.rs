@@ -69,9 +69,9 @@ async fn resume(me: &NodeId, mut stored: Metadata, options: &Options) -> Result<
         return Err(format!("belongs to the cluster {id}, but --cluster is {expected}"));
     }
 
-    // Reject a directory that is older than the grace period. Also use the other nodes' clocks and
-    // grace periods, so that neither a wrong clock nor a higher `--grace` on this node lets a stale
-    // copy in.
+    // Reject a directory that is older than the grace period for tombstones. Take the other nodes'
+    // clocks and grace periods into account, so that neither a wrong clock nor a higher `--grace`
+    // on this node can make a stale directory pass the check.
     let others = stored.members.present().map(|member| &member.node).filter(|node| *node != me);
     let ask = async |node: &NodeId| greet(node).await.ok().filter(|it| it.check(id, node).is_ok());
     let greetings: Vec<_> = join_all(others.map(ask)).await.into_iter().flatten().collect();
@@ -119,8 +119,9 @@ async fn join(me: &NodeId, options: &Options) -> Result<Metadata, Error> {
         }
 
         if let Some(mut metadata) = adopt(me, &greetings)? {
-            // Only a node that is not a member yet starts out as complete. An existing member with
-            // an empty directory may have lost its disk, so it has to recover first.
+            // Set `is_complete` only for a node that is not a member yet, because such a node has
+            // no data to recover. An existing member with an empty directory may have lost its
+            // disk, so it has to recover first.
             if metadata.members.state(me) == Gone {
                 metadata.members = metadata.members.with(me, Joining);
                 metadata.is_complete = true;
@@ -147,9 +148,9 @@ impl Node {
     /// Waits until the `--members` have a cluster, and enters it. If `expected` is set, only that
     /// cluster is accepted.
     ///
-    /// The member whose name sorts first generates the cluster id, but only if all members are
-    /// empty and have the same list. Without that condition, it would found a second cluster after
-    /// losing its disk.
+    /// The member whose name sorts first generates the cluster id, but only if no member has a
+    /// cluster yet, and all have the same `--members`. Without that condition, the first member
+    /// would found a second cluster after losing its disk.
     pub(crate) async fn found(&self, expected: Option<ClusterId>) {
         while self.metadata.get().is_err() {
             match self.try_to_found(expected).await {

@@ -50,8 +50,8 @@ pub(crate) struct Store {
     /// built or copied while it is one batch behind the disk.
     writing: Mutex<()>,
     trees: Mutex<Option<Trees>>,
-    /// The topology version for which the trees are complete. The lock is held while they are
-    /// built.
+    /// The topology version for which the Merkle trees are complete. This mutex is held while the
+    /// trees are being built.
     built: Mutex<Option<u64>>,
 }
 
@@ -67,7 +67,7 @@ struct Queue {
 
 #[derive(Default)]
 struct Batch {
-    /// For each key, the version before this batch, and the new record.
+    /// For each key, the version that its record had before this batch, and the new record.
     changes: HashMap<Bytes, (Option<Vec<u8>>, Record)>,
     bytes: usize,
     time: u64,
@@ -101,7 +101,8 @@ impl Store {
     }
 
     /// Changes the record of a key. Returns the result of `change`, and the number of the batch
-    /// that writes the record, or 0 if it is on the disk already.
+    /// that will write the record. That number is 0 if the record is unchanged and already on the
+    /// disk.
     pub(crate) fn update<T>(
         &self,
         key: &Bytes,

@@ -14,8 +14,8 @@ use crate::topology::NodeId;
 /// The interval between two heartbeats.
 pub(crate) const INTERVAL: Duration = Duration::from_millis(250);
 
-/// The largest skew, in milliseconds, at which two clocks still count as agreeing. It is half of
-/// the skew that replicas accept in records.
+/// The largest difference between two nodes' clocks, in milliseconds, at which they still count as
+/// agreeing. It is half of the clock skew that replicas tolerate in the timestamps of records.
 const MAX_OFFSET: u64 = 250;
 
 /// How long a reading of another node's clock stays valid. Clocks drift apart by about 60 ms in
@@ -69,8 +69,8 @@ impl Links {
         self.0.write().retain(|node, _| nodes.contains(node));
     }
 
-    /// Returns `false` if the last heartbeat to a node has failed, or has reported a disk that is
-    /// not usable.
+    /// Returns `false` if the last heartbeat to a node failed, or if the node reported that its
+    /// disk is unusable.
     pub(crate) fn is_up(&self, node: &str) -> bool {
         self.0.read().get(node).is_none_or(|link| link.problem.is_none())
     }
@@ -80,23 +80,24 @@ impl Links {
         self.0.read().get(node)?.problem.clone()
     }
 
-    /// Returns whether a node's heartbeat is overdue, which reveals a broken link sooner than the
-    /// timeout does.
+    /// Returns whether a node has not answered a heartbeat for two intervals. This reveals a broken
+    /// link before the heartbeat times out.
     pub(crate) fn is_late(&self, node: &str) -> bool {
         self.last(node).is_none_or(|last| last.received.elapsed() > 2 * INTERVAL)
     }
 
-    /// Returns the progress that a node has last reported.
+    /// Returns the progress that a node reported in its last heartbeat, or `Recovering` if there
+    /// has been none.
     pub(crate) fn progress(&self, node: &str) -> Progress {
         self.last(node).map_or(Progress::Recovering, |last| last.heartbeat.progress)
     }
 
-    /// Returns whether a node has last reported a full disk.
+    /// Returns whether a node's last heartbeat reported a full disk.
     pub(crate) fn is_full(&self, node: &str) -> bool {
         self.last(node).is_some_and(|last| last.heartbeat.disk == DiskState::Full)
     }
 
-    /// Returns the nodes that have last reported a full disk.
+    /// Returns the nodes whose last heartbeat reported a full disk.
     pub(crate) fn full(&self) -> Vec<NodeId> {
         let nodes: Vec<_> = self.0.read().keys().cloned().collect();
         nodes.into_iter().filter(|node| self.is_full(node)).collect()

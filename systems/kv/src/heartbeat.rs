@@ -80,8 +80,8 @@ impl Node {
 
         if let Some(problem) = self.links.problem(other) {
             self.peers.cancel_bulk(other);
-            // Do not blame the other node while our own disk is unusable. We then cannot store a
-            // membership change, which makes our heartbeats fail, too.
+            // Do not log the other node as down while our own disk is unusable. In that state we
+            // cannot store a membership change, so the heartbeat may have failed because of us.
             if has_changed && self.store.disk.health.ensure_usable().is_ok() {
                 tracing::info!("{other} is down: {problem}");
             }

@@ -1,5 +1,5 @@
-//! Hinted handoff: a coordinator records the keys that a replica has missed, and sends them when it
-//! is back.
+//! Hinted handoff: a coordinator records the keys that a replica has missed, and sends their
+//! records when the replica is back.
 
 use std::collections::HashSet;
 use std::time::Duration;
@@ -18,7 +18,7 @@ use crate::topology::NodeId;
 const INTERVAL: Duration = Duration::from_secs(1);
 
 impl Node {
-    /// Sends a node the records that it has missed, whenever it is up.
+    /// Runs forever, and sends the node `to` the records that it has missed whenever it is up.
     pub(crate) async fn hand_over_hints(&self, to: &NodeId) {
         loop {
             sleep(INTERVAL).await;
@@ -32,8 +32,8 @@ impl Node {
         }
     }
 
-    /// Sends the records for which there are hints, one page at a time. Each key is sent once,
-    /// however often it was written.
+    /// Sends the node `to` the records that it has missed according to our hints, one page at a
+    /// time. Each key is sent once, however often it was written.
     async fn send_hints(&self, to: &NodeId) -> Result<(), Error> {
         let copy = |(id, key): (u64, &Bytes)| (id, key.clone());
         let hints: Vec<_> =

@@ -23,7 +23,7 @@ use crate::time::wall;
 use crate::topology::{Members, Topology, position};
 use processes::{Action, Processes};
 
-/// How often the page gets an update.
+/// How often the launcher's web page gets an update.
 const INTERVAL: Duration = Duration::from_millis(500);
 
 struct Launcher {

@@ -3,8 +3,8 @@
 //! Its design has eight ideas:
 //!
 //! 1. `topology`: consistent hashing gives each key three replicas.
-//! 2. `read`, `write`: any node coordinates an operation on a quorum of them, with read repair.
-//!    `replica` handles its requests.
+//! 2. `read`, `write`: any node coordinates an operation on a quorum of those replicas, with read
+//!    repair. `replica` handles the coordinator's requests.
 //! 3. `record`, `time`: dotted version vectors detect concurrent writes, and a hybrid logical clock
 //!    orders them.
 //! 4. `heartbeat`, `failure_detector`: each node detects failures by itself, including hung disks
@@ -21,7 +21,7 @@
 
 #![forbid(unsafe_code)]
 
-// The design.
+// The modules that implement the design ideas above.
 mod anti_entropy;
 mod bootstrap;
 mod failure_detector;
@@ -35,13 +35,13 @@ mod time;
 mod topology;
 mod write;
 
-// The data, and its transport between nodes.
+// The data types, and how they are sent between nodes.
 mod cluster;
 mod message;
 mod peers;
 mod record;
 
-// The program.
+// The rest of the program: its interfaces, storage, and startup.
 mod admin;
 mod api;
 mod db;

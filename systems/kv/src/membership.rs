@@ -2,13 +2,14 @@
 //! each membership change, a node runs anti-entropy with all others, and reports its progress in
 //! its heartbeats.
 //!
-//! A replica that has taken part in this anti-entropy rejects requests with older topologies. So if
-//! at most one node was left out, an older topology can no longer reach a quorum, and the node has
-//! seen all writes that were acknowledged under it.
+//! Once a replica has taken part in a node's anti-entropy, the replica rejects requests that use an
+//! older topology. So if the node has left out at most one other node, such requests can no longer
+//! reach a quorum, and the node has seen all writes that were acknowledged under older topologies.
 //!
-//! A forced removal takes the same steps, but nobody waits for the *abandoned* node. It stays on
-//! the ring until the surviving copies have reached their new replicas. Otherwise, two empty
-//! replicas could outvote the last survivor.
+//! A forced removal takes the same steps, but nobody waits for the removed node, which we call
+//! *abandoned*. The abandoned node stays on the ring until the surviving copies of its keys have
+//! reached their new replicas. Otherwise, two empty replicas could outvote the only replica that
+//! still has a key.
 
 use common::Error;
 use tokio::time::sleep;
@@ -31,8 +32,8 @@ impl Node {
             members = match members.state(node) {
                 Gone => return Err(invalid(format!("{node} is not a member"))),
                 Joining if force => members.with(node, Gone),
-                // A leaving node counts as a full replica, so a joining node, which does not have
-                // its data yet, must not move to that state.
+                // A `Leaving` node counts as a full replica. A joining node does not have its data
+                // yet, so it must not become `Leaving`.
                 Joining => return Err(invalid(format!("{node} is joining: wait, or use --force"))),
                 _ if force => members.with_abandoned(node),
                 _ => members.with(node, Leaving),
@@ -94,9 +95,11 @@ impl Node {
         }
     }
 
-    /// Advances the recovery or the membership change as far as is safe after anti-entropy with all
-    /// nodes except `missing`. The nodes in `partial` were still recovering when they were
-    /// compared. Returns the nodes that the next step waits for.
+    /// Advances this node's recovery or the current membership change as far as is safe. Returns
+    /// the nodes that the next step waits for.
+    ///
+    /// Call this after a round of anti-entropy. `missing` has the nodes that could not be compared,
+    /// and `partial` has those that were still recovering when they were compared.
     async fn advance(
         &self,
         topology: &Topology,
@@ -108,8 +111,9 @@ impl Node {
         let misses_running_node = missing.keys().any(|node| self.links.is_up(node));
 
         if self.is_recovering() {
-            // If this directory may have lost writes, wait for every node, even one that is down.
-            // Any of them could hold the only other copy of such a write.
+            // If this node's data directory may have lost writes, as after restoring a backup, wait
+            // for every node, even one that is down. Any node could hold the only remaining copy of
+            // a lost write.
             if !missing.is_empty() && !self.metadata.get()?.is_complete {
                 return Ok(missing);
             }
@@ -182,8 +186,9 @@ impl Node {
             }
         }
 
-        // A node counts as synced only if it has the same view as we do. So if several nodes leave
-        // concurrently, each synced node has taken all of those removals into account.
+        // Another node counts as synced only if it has the same topology version as this node. So
+        // if several nodes leave concurrently, each synced node has taken all of those removals
+        // into account.
         for node in others.iter().filter(|node| members.state(node) == Leaving) {
             let mut behind = behind.clone();
             behind.remove(node);
@@ -205,17 +210,18 @@ impl Node {
         Ok(waits)
     }
 
-    /// Returns whether a membership change may proceed without these nodes, none of which is
-    /// abandoned.
+    /// Returns whether a membership change may proceed without waiting for `nodes`. The caller must
+    /// leave abandoned (forcibly removed) nodes out of `nodes`.
     fn can_do_without(&self, topology: &Topology, nodes: &Reasons) -> bool {
         match topology.nodes.iter().filter(|node| topology.members.is_abandoned(node)).count() {
             // Each acknowledged write is on two nodes, so one node can be missing.
             0 => nodes.len() <= 1,
-            // The operator has accepted a loss, and each key still has a third replica, so one more
-            // node can be missing. But wait for that node if it is running, because it will soon
-            // have its copies ready.
+            // By abandoning a node, the operator has accepted that writes may be lost. Each key
+            // still has a third replica, so one more node can be missing. But wait for the missing
+            // node if it is running, because it will soon have its copies ready.
             1 => nodes.len() <= 1 && nodes.keys().all(|node| !self.links.is_up(node)),
-            // Any remaining node could hold the last copy of a key, so all of them are needed.
+            // With two or more abandoned nodes, any remaining node could hold the last copy of a
+            // key, so all of them are needed.
             _ => nodes.is_empty(),
         }
     }

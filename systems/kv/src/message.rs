@@ -11,7 +11,8 @@ use crate::db::DiskState;
 use crate::record::{Record, Records};
 use crate::topology::{Members, NodeId, View};
 
-/// A set of nodes, each with a message that explains why it is down or being waited for.
+/// A set of nodes, each with a message that explains why the node is down, or why we are waiting
+/// for it.
 pub(crate) type Reasons = BTreeMap<NodeId, String>;
 
 /// A request to a node.
@@ -24,9 +25,10 @@ pub(crate) enum Request {
     Write(Bytes, Write, Consistency),
     /// Sends the members that the sender knows. Answered with [`Response::Members`].
     Members(Members),
-    /// Begins to remove members.
+    /// Starts removing these nodes from the cluster.
     Remove { nodes: Vec<NodeId>, force: bool },
-    /// Simulates a partition by cutting off these nodes, and reconnects all others.
+    /// Simulates a network partition by cutting off these nodes. Any other nodes that were cut off
+    /// are reconnected.
     CutOff(Vec<NodeId>),
 }
 
@@ -35,7 +37,7 @@ pub(crate) enum Request {
 pub(crate) enum Task {
     /// Asks for the record of a key, with or without its values.
     Read { key: Bytes, values: bool },
-    /// Merges a record into that of the replica.
+    /// Merges a record into the replica's record for the same key.
     Store(Bytes, Record),
     /// Merges many records. Answered with [`Response::Refused`].
     HandOver(Records),
@@ -84,14 +86,16 @@ pub(crate) enum Response {
     Done,
     /// The number of records that were not stored because their timestamps are in the future.
     Refused(usize),
-    /// Whether the key had a value before the write. For a repair, whether the key needed one.
+    /// Whether the key had a value before the write. For `Write::Repair`, whether there was
+    /// anything to repair.
     Written(bool),
     Members(Members),
-    /// The hash of the whole tree, and the hashes of the children of each node that was asked for.
+    /// The hash of the whole Merkle tree, and the child hashes of each requested tree node.
     Hashes(u128, Vec<[u128; 16]>),
     /// A page of records and, if there may be more, the key after which the next page starts.
     Range(Records, Option<Bytes>),
-    /// Keys that exist, sorted by position, and where to search next if there may be more.
+    /// A page of keys that have a value, sorted by their position on the ring. If there may be
+    /// more, the second field is the position at which the next page starts.
     Keys(Vec<(u64, Bytes)>, Option<u64>),
     Status(Box<Status>),
     /// The status of each tombstone on this node.
@@ -127,13 +131,14 @@ pub(crate) struct Status {
     /// Why `/healthz` fails.
     pub(crate) problem: Option<String>,
     pub(crate) disk: DiskState,
-    /// Whether the node is still running the anti-entropy that follows its startup.
+    /// Whether the node is still catching up with the other replicas (anti-entropy) after its
+    /// start.
     pub(crate) recovering: bool,
     /// The nodes that this node waits for before it can start, recover, or finish a membership
     /// change.
     pub(crate) waiting_for: Reasons,
-    /// The members that do not answer, have no usable disk, or whose address belongs to somebody
-    /// else.
+    /// The members that do not answer, that have no usable disk, or whose address is now used by
+    /// somebody else.
     pub(crate) down: Vec<NodeId>,
     pub(crate) down_because: Reasons,
     /// The members whose last heartbeat reported a full disk. They do not count toward the quorum
@@ -141,11 +146,12 @@ pub(crate) struct Status {
     pub(crate) full: Vec<NodeId>,
     /// The number of keys, including those that have expired.
     pub(crate) keys: usize,
-    /// The number of hints that wait for each node.
+    /// For each other node, the number of hints (writes that it has missed) waiting to be
+    /// delivered.
     pub(crate) hints: Vec<(NodeId, usize)>,
     /// The number of records that this node has repaired on itself or on others.
     pub(crate) repairs: u64,
-    /// The number of commands since the start.
+    /// The number of client commands since this node started.
     pub(crate) commands: u64,
     /// The total time that the commands have taken, in seconds.
     pub(crate) seconds: f64,

@@ -1,4 +1,4 @@
-//! The metrics of one node, for Prometheus and for the page.
+//! The metrics of one node, for Prometheus and for the web page.
 
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
@@ -72,8 +72,8 @@ impl Metrics {
         self.peer_failures.get_or_create(&peer).inc_by(failed.into());
     }
 
-    /// Returns the body of `/metrics`. `strangers` is the number of members at whose address a
-    /// different node or cluster answers.
+    /// Returns the body of `/metrics`. `strangers` counts the cluster members whose address is now
+    /// used by a different node or cluster.
     pub(crate) fn text(&self, status: &Status, strangers: usize) -> String {
         let mut registry = Registry::default();
         common::process::register_usage(&mut registry);

@@ -36,15 +36,15 @@ pub(crate) struct Node {
     pub(crate) links: Arc<Links>,
     pub(crate) time: Time,
     /// This node's identity in version vectors, which is new at every start. After a crash or a
-    /// restore, other nodes may have a write that is missing from this disk, and the old identity
-    /// would use that write's counter a second time.
+    /// restore, other nodes may have a write that is missing from this disk. If this node kept its
+    /// old identity, it would give that write's counter to a different write.
     pub(crate) actor: Actor,
     pub(crate) metrics: Metrics,
     pub(crate) progress: Mutex<Progress>,
     /// The nodes that this node waits for before it can start, recover, or finish a membership
     /// change.
     pub(crate) waiting_for: Mutex<Reasons>,
-    /// The keys that other nodes have missed.
+    /// For each other node, the keys whose writes it has missed (hinted handoff).
     pub(crate) hints: Mutex<HintStore<NodeId, Bytes>>,
     /// Limits the concurrent reads and writes of all clients together. Excess operations wait here.
     /// If they queued up at other nodes instead, they would time out and be reported as failures.
@@ -105,9 +105,9 @@ impl Node {
         }
     }
 
-    /// Merges `members` into this node's list of members. Exits the process if the list shows that
-    /// the data directory does not belong to the node's current membership, and is therefore unsafe
-    /// to use.
+    /// Merges `members` into this node's list of members. Exits the process if `members` shows that
+    /// the data directory is unsafe to use, for example because the node has left and rejoined the
+    /// cluster since the directory was written.
     pub(crate) async fn learn(&self, members: &Members) -> Result<(), Error> {
         let me = &self.me;
         let ours = &self.topology().members;
@@ -118,9 +118,10 @@ impl Node {
                 "has left and joined again since this directory was written, so deleted keys could \
                  come back",
             ),
-            // We think that we are still joining, but others know us as a full member. Only a node
-            // itself can finish its join, so this node must have finished it earlier, lost its
-            // disk, and then joined again through a partitioned node that had never heard of it.
+            // This node's directory says that it is still joining, but other nodes know it as a
+            // full member. A join can only be finished by the joining node itself. So this node
+            // must have finished a join earlier, lost its disk, and then joined again through a
+            // partitioned peer that had never heard of it.
             Ordering::Equal
                 if ours.state(me) == Joining && matches!(members.state(me), Up | Leaving) =>
             {
@@ -153,7 +154,7 @@ impl Node {
         *self.progress.lock() == Progress::Recovering
     }
 
-    /// Records which nodes this node waits for, and logs the reasons that are new.
+    /// Records which nodes this node is waiting for and why, and logs each reason that has changed.
     pub(crate) fn wait_for(&self, waits: Reasons) {
         let before = self.waiting_for.lock().clone();
 

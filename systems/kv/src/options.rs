@@ -11,7 +11,7 @@ use common::ServerOptions;
 use crate::cluster::ClusterId;
 use crate::topology::NodeId;
 
-/// The default offset from a node's port for Redis clients to its HTTP port.
+/// By default, a node's HTTP port is this much higher than its port for Redis clients.
 pub(crate) const HTTP_PORTS: u16 = 50;
 
 /// A distributed key-value store for Redis clients.

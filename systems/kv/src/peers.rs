@@ -31,9 +31,9 @@ pub(crate) use handshake::{Greeting, greet};
 /// How long a node waits for the response of a replica.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The maximum number of timeout periods for which a request waits, as long as the node keeps
-/// answering other requests. Such a node is only busy, and closing the connection would fail all of
-/// its requests.
+/// How many times in a row a request may wait for its timeout, as long as the other node keeps
+/// answering other requests. Such a node is only busy, and closing the connection would fail all
+/// requests on that connection.
 const BUSY_TIMEOUTS: u8 = 3;
 
 /// The timeout for a request that transfers a page of records. The wait ends earlier if the node's
@@ -75,7 +75,8 @@ struct Connection {
 
 type Call = (Request, oneshot::Sender<Outcome<Response>>);
 
-/// The addresses at which a different node or cluster answers than the expected one.
+/// The addresses at which the node that answers is not the expected node, or belongs to another
+/// cluster.
 #[derive(Default)]
 struct Strangers(Mutex<HashMap<NodeId, Mismatch>>);
 
@@ -200,7 +201,8 @@ impl Peers {
     }
 }
 
-/// Connects to a node, or returns what is wrong with it.
+/// Connects to a node. Fails with a description of the problem if the node is unreachable or is not
+/// the expected one.
 async fn open(cluster: ClusterId, to: &NodeId, strangers: &Strangers) -> Result<TcpStream, String> {
     let connected = handshake::connect(to, Some((cluster, to.clone()))).await;
     let mismatch =
@@ -256,8 +258,8 @@ async fn exchange(
     }
 }
 
-/// Serves the requests of another node until it closes the connection. While that node does not
-/// read, its requests wait (backpressure).
+/// Serves the requests of another node until that node closes the connection. If that node stops
+/// reading responses, its further requests have to wait (backpressure).
 pub(crate) async fn serve<F: Future<Output = Outcome<Response>>>(
     mut stream: TcpStream,
     greeting: Greeting,

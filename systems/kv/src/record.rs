@@ -16,13 +16,13 @@ const DELETED: u64 = 1;
 /// time: 8 bytes   actor: 8 bytes   expires: 8 bytes   value
 /// ```
 ///
-/// `expires` is in milliseconds since 1970, or 0 for never. A deletion is a write of an expired
-/// value, so that both follow the same rules.
+/// `expires` is in milliseconds since 1970, or 0 for never. A deletion is stored as a value that
+/// has already expired, so that deletions and expired values follow the same rules.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Item(Bytes);
 
 impl Item {
-    /// Creates an item. `None` deletes the key.
+    /// Creates an item. If `value` is `None`, the item marks the key as deleted.
     pub(crate) fn new(stamp: Stamp, expires: u64, value: Option<&[u8]>) -> Self {
         let expires = if value.is_some() { expires } else { DELETED };
         let header = [stamp.time.to_bits(), stamp.actor.to_bits(), expires].map(u64::to_be_bytes);
@@ -126,7 +126,8 @@ impl Record {
         self.0.values().map(|item| item.0.len()).sum::<usize>() + 16 * self.0.context().len()
     }
 
-    /// Returns the record without the values, which is enough to compare versions.
+    /// Returns a copy of the record with only the header of each item. The headers are enough to
+    /// compare versions.
     pub(crate) fn header(&self) -> Self {
         let siblings = self.0.siblings().map(|(dot, item)| (*dot, item.header()));
         Self(DvvSet::from_parts(self.0.context().clone(), siblings).unwrap_or_default())

@@ -1,5 +1,5 @@
-//! How a replica handles requests. It serves another node only if both have the same version of the
-//! membership.
+//! How a replica handles requests. A replica serves another node only if both have the same version
+//! of the membership list.
 
 use std::sync::Arc;
 

@@ -52,8 +52,8 @@ pub(crate) async fn start(me: NodeId, options: Options) -> Result<Running, Error
         Box::pin(peers::serve(stream, greeting, move |request| Arc::clone(&node).answer(request)))
     });
 
-    // Exchange one round of heartbeats before serving clients, so that the first command already
-    // sees the current members and a checked clock.
+    // Exchange one round of heartbeats before serving clients. That way, this node knows the
+    // current members and has compared its clock with theirs before the first command.
     if node.metadata.get().is_ok() {
         let others = node.topology().others(&node.me);
         join_all(others.iter().map(|other| node.heartbeat(other))).await;
@@ -122,8 +122,8 @@ fn accept<F>(
             // Ignore the error, which only occurs if the connection has already ended.
             let _ = SockRef::from(&stream).set_tcp_keepalive(&KEEPALIVE);
             let connection = serve(stream, address);
-            // Neither protocol can announce a shutdown to the other side, so just drop the
-            // connection when draining begins.
+            // Neither the Redis protocol nor the protocol between nodes can announce a shutdown, so
+            // just drop the connection when draining begins.
             shutdown.draining.clone().run_until_cancelled_owned(connection).map(drop).boxed()
         };
         connections.accept(listener, protocol, &shutdown, &serve).await;

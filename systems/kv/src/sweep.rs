@@ -1,9 +1,9 @@
 //! Garbage collection, which removes old tombstones and the records of keys that have moved to
 //! other nodes.
 //!
-//! A tombstone is removed only when every member confirms that it has had no other version for the
-//! grace period. A copy of a member's directory that is younger than the grace period therefore
-//! cannot contain the deleted value, and `bootstrap` rejects older copies.
+//! A tombstone is removed only when every member confirms that it has had no other version of the
+//! key for the whole grace period. A backup that is younger than the grace period therefore cannot
+//! contain the deleted value, and `bootstrap` rejects older backups.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -19,11 +19,12 @@ use crate::node::Node;
 use crate::record::{Record, Records};
 use crate::topology::Topology;
 
-/// The number of sweeps within the grace period: one every 10 minutes by default.
+/// How many times garbage collection runs within one grace period. By default, that is once every
+/// 10 minutes.
 const SWEEPS: u32 = 1440;
 
 impl Node {
-    /// Sweeps periodically, and after each membership change.
+    /// Collects garbage (see `sweep`) periodically, and after each membership change.
     pub(crate) async fn sweep_regularly(self: Arc<Self>) {
         let grace = self.tombstones.grace();
         let mut swept = (Instant::now(), None);
@@ -33,8 +34,9 @@ impl Node {
             let topology = self.topology();
 
             let is_due = swept.0.elapsed() > grace / SWEEPS || swept.1 != Some(topology.version);
-            // A node that has been removed must not sweep, because it could hand over values whose
-            // tombstones the others have already collected.
+            // A node that has been removed from the cluster must not collect garbage. It could hand
+            // over deleted values whose tombstones the other nodes have already removed, which
+            // would bring those values back.
             if is_due && topology.nodes.contains(&self.me) {
                 swept = (Instant::now(), Some(topology.version));
                 if let Err(error) = self.sweep(&topology).await {
@@ -46,8 +48,8 @@ impl Node {
 
     async fn sweep(&self, topology: &Topology) -> Result<(), Error> {
         let now = self.time.now();
-        // Record that the directory is in use now. Skip this for a restored backup, which must keep
-        // its age until it has caught up with the cluster.
+        // Record that the data directory is in use now. Skip this for a restored backup, which must
+        // keep its old timestamp until the node has caught up with the cluster.
         if self.metadata.get()?.backup_grace.is_none() {
             self.metadata.update(|metadata| metadata.ran = now).await?;
         }
@@ -129,7 +131,9 @@ impl Node {
         Ok(())
     }
 
-    /// Handles one round of a sweep, which this node or another one runs.
+    /// Answers one round of tombstone collection, which this node or another one has started.
+    /// Returns the local status of each tombstone, and removes the tombstones that the round says
+    /// to remove.
     pub(crate) async fn answer_sweep(
         &self,
         round: SweepRound,
@@ -149,14 +153,14 @@ impl Node {
         Ok(statuses)
     }
 
-    /// Compares a tombstone with the record on the disk. A value counts as a tombstone from the
-    /// time when it expires.
+    /// Compares a tombstone with this node's stored record for the same key. An expired value
+    /// counts as a tombstone from the time when it expired.
     fn tombstone_status(&self, key: &[u8], tombstone: &Record) -> Result<TombstoneStatus, Error> {
         let now = self.time.now();
         let Some((stored, ours)) = self.store.disk.get_dated(key)? else {
-            // The key is absent, but if this node dropped values within the grace period, a valid
-            // backup of it could still contain the value. In that case, report `Different`, which
-            // keeps the tombstone.
+            // The key is absent. But if this node dropped values within the grace period, a backup
+            // of the node that can still be restored could contain the deleted value. In that case,
+            // report `Different`, which keeps the tombstone.
             let empty_for = Duration::from_millis(now.saturating_sub(self.metadata.get()?.dropped));
             let is_settled = empty_for > self.tombstones.grace();
             return Ok(if is_settled {

@@ -1,5 +1,5 @@
-//! A node's current time. It comes from the node's own clock, or from the other nodes' clocks while
-//! most of them disagree with it.
+//! A node's current time. It normally comes from the node's own clock. While most other nodes
+//! disagree with that clock, it comes from their clocks instead.
 
 use std::fmt::Display;
 use std::sync::Arc;
@@ -11,14 +11,14 @@ use voussoir::quorum::{ActorId, Clock, ConfigError, Hlc, HlcError, HlcTime, Nano
 use crate::error::{Outcome, unavailable};
 use crate::failure_detector::Links;
 
-/// The source of all times that a node stores or compares.
+/// A node's source of the current time, and of the timestamps for writes.
 pub(crate) struct Time {
     links: Arc<Links>,
     writer: Mutex<Writer>,
 }
 
-/// The source of timestamps. Each new clock gets a new actor id, because it can repeat the readings
-/// of an earlier clock.
+/// A hybrid logical clock, and the actor id that goes into its timestamps. Each new clock gets a
+/// new actor id, because a new clock can repeat the readings of an earlier one.
 struct Writer {
     actor: ActorId,
     clock: Hlc,
@@ -49,12 +49,13 @@ impl Time {
         self.writer.lock().clock.check(time).is_err()
     }
 
-    /// Returns the stamp for a new write, which is later than `after`.
+    /// Returns a timestamp for a new write. The timestamp is later than `after`.
     pub(crate) fn stamp(&self, after: HlcTime) -> Outcome<Stamp> {
         let mut writer = self.writer.lock();
         if let Err(HlcError::ClockBehind { .. }) = writer.clock.tick() {
-            // The clock was ahead and has been set back. Start over with a new actor, because the
-            // old one could not write until the clock reached its last timestamp again.
+            // The wall clock was ahead and has been set back. Start over with a new `Writer`,
+            // because the old one could not write until the wall clock caught up with its last
+            // timestamp.
             *writer = Writer::new(Arc::clone(&self.links)).map_err(unavailable)?;
         }
         Ok(Stamp::new(writer.clock.observe(after).map_err(unavailable)?, writer.actor))

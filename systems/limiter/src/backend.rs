@@ -1,5 +1,5 @@
-//! Design 1: the same rate limiters can keep their counts in one node's memory, or in Redis, where
-//! all nodes share them.
+//! The same rate limiters can keep their counts in one node's memory, or in Redis, where all nodes
+//! share them.
 //!
 //! If Redis does not respond, the `--when-down` option decides whether a node fails open, fails
 //! closed, or falls back to local counts.
@@ -69,7 +69,7 @@ impl Backend {
             let Some(limiter) = limiter else { return };
             loop {
                 tokio::time::sleep(HEALTH_INTERVAL).await;
-                // Test Redis with `remove`, because unlike a check, it stores nothing and does not
+                // Test Redis with `remove`, because unlike `check`, it stores nothing and does not
                 // count as a fallback decision. We can ignore the result, because the connection
                 // itself records a failure.
                 _ = limiter.remove("health").await;

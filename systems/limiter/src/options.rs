@@ -38,7 +38,7 @@ pub struct Options {
     /// allow one Nth of each limit
     #[arg(long, value_name = "CHOICE", default_value = "local:1", value_parser = when_down)]
     pub when_down: WhenDown,
-    /// The per-client limits that all systems have.
+    /// The HTTP server's per-client limits.
     #[command(flatten)]
     pub server: ServerOptions,
 }

@@ -1,5 +1,5 @@
-//! Design 4: a client that sends commands faster than Redis can handle them is slowed down
-//! (backpressure), without slowing down other clients.
+//! A client that sends commands faster than Redis can handle them is slowed down (backpressure),
+//! without slowing down other clients.
 //!
 //! A connection's commands are sent to Redis concurrently, because many callers can share one
 //! connection, and none of them should have to wait for the others' timeouts. However, a connection
@@ -32,8 +32,8 @@ pub(crate) const MAX_COMMANDS: u32 = 256;
 /// The approximate memory that each argument takes in addition to its content, in bytes.
 const ARGUMENT_OVERHEAD: usize = 40;
 
-/// The maximum number of commands that wait for Redis, for the whole node. It is twice the number
-/// that the Redis connection sends at a time, so that this connection always has more work queued.
+/// The maximum number of commands that wait for Redis, for the whole node. This is twice as many as
+/// the connection to Redis sends at a time, so that the connection always has more work queued.
 const MAX_IN_FLIGHT: u32 = 512;
 
 /// How long a command may wait for its turn. The wait is long so that a large pipeline is slowed
@@ -60,7 +60,8 @@ impl Pipelines {
     }
 }
 
-/// The admission limits of one connection: its own window, and its address's share of the bulkhead.
+/// The two limits that a connection's commands must pass: the connection's own `WINDOW` of
+/// unanswered bytes, and its IP address's share of the node's bulkhead.
 pub(crate) struct Pipeline {
     window: Semaphore,
     share: Option<Bulkhead>,

@@ -1,5 +1,4 @@
-//! Design 2: the rules for proxies come from a file, and reloading the file does not reset anyone's
-//! limit.
+//! The rules for proxies come from a file, and reloading the file does not reset anyone's limit.
 //!
 //! A rule keeps its counts across a reload as long as it keeps its name and its key (and its path,
 //! if the key uses a path segment). If the new file is invalid, or changes a limit in a way that
@@ -58,9 +57,9 @@ impl RuleFile {
         Ok(())
     }
 
-    /// Returns an error if changing the rule from `old` to `new` would lose its counts, which would
-    /// give every client a fresh burst. Only a limiter in Redis can lose them. To find out, this
-    /// tries the change on a throwaway limiter.
+    /// Returns an error if changing the rule from `old` to `new` would lose its counts, and so give
+    /// every client a fresh burst. That can only happen if the counts are in Redis. This function
+    /// finds out by trying the change on a throwaway limiter.
     fn refuse_second_burst(&self, old: &Rule, new: &Rule) -> Result<(), Error> {
         let has_counts = !old.limit().refill_time().is_zero();
         let spare = self.backend.limiter(LIMITER_NAME, old.plan())?;

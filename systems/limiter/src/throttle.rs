@@ -1,5 +1,5 @@
-//! Design 3: a Redis client sends its limit with each call, and each key has a single count,
-//! whichever limit is sent for it.
+//! A Redis client sends the limit with each call. Each key has a single count, even if calls send
+//! different limits for that key.
 //!
 //! This module implements redis-cell's `CL.THROTTLE key max_burst count period [quantity]` command.
 //! One limiter holds all keys. As a result, using many different limits costs nothing extra, and

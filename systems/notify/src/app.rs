@@ -1,4 +1,4 @@
-//! The parts of a node, which requests and jobs share.
+//! The state of a node, which request handlers and background jobs share.
 
 use std::sync::Arc;
 

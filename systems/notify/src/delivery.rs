@@ -61,7 +61,8 @@ impl Job for Deliver {
     }
 }
 
-/// The job that marks a delivery as dead after its own job has become a dead letter.
+/// The job that marks a delivery as dead after the delivery's `Deliver` job has become a dead
+/// letter.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct MarkDead(pub(crate) DeliveryId);
 
@@ -69,8 +70,8 @@ impl Job for MarkDead {
     const QUEUE: &str = "failures";
 }
 
-/// The id of an event, which sorts by time and cannot be guessed. Like a ULID, it is generated
-/// without a worker id.
+/// The id of an event. Ids sort by time and cannot be guessed. Like a ULID, an id consists of a
+/// timestamp and random bits, so nodes need no worker ids.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize)]
 pub(crate) struct EventId(String);
 
@@ -160,7 +161,8 @@ impl Channel {
         matches!(self, Self::Sms | Self::Mail)
     }
 
-    /// Returns the queues of the channel. The last one is for urgent messages.
+    /// Returns the job queues of the channel. Urgent messages use the last one, which for `App` is
+    /// the only one.
     pub(crate) fn queues(self) -> &'static [&'static str] {
         match self {
             Self::Push => &["push", "urgent push"],
@@ -171,8 +173,8 @@ impl Channel {
     }
 }
 
-/// The progress of a delivery. Callbacks arrive in any order, so a callback can only change the
-/// state to one that is listed later here.
+/// The progress of a delivery. A provider's status callbacks can arrive in any order, so a callback
+/// can only change the state to one that is listed later here.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum State {
     Queued,
@@ -221,7 +223,7 @@ impl State {
         matches!(self, Self::Queued | Self::Dead)
     }
 
-    /// Returns the name for the API and for metrics.
+    /// Returns the state's name in the API and in metrics.
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Queued => "queued",

@@ -1,4 +1,4 @@
-//! Design 6: messages that can wait are collected into one mail.
+//! Messages that can wait are collected into one mail.
 //!
 //! A digest is an ordinary delivery whose job is due later. Until then, it is *open*, and other
 //! deliveries can join it. Its text is written just before it is sent, so it leaves out messages
@@ -20,7 +20,8 @@ use crate::user::{Mode, UserName};
 /// The maximum number of messages in a digest. Further messages go into a new one.
 const MAX_SIZE: u32 = 100;
 
-/// Moves a delivery into the open digest of its user, or into a new one that is due after `delay`.
+/// Moves a delivery into its recipient's open digest. If there is none, starts a new digest that is
+/// due after `delay`.
 pub(crate) async fn join(
     db: &Db,
     attempt: &Attempt,
@@ -45,16 +46,16 @@ pub(crate) async fn join(
     tx.commit().await
 }
 
-/// Closes a digest and writes its text. Returns false if the user wants none of its messages
-/// anymore.
+/// Closes a digest and writes its text. Returns false if all of its messages have expired or the
+/// user has opted out of them.
 pub(crate) async fn write(db: &Db, digest: &mut Delivery) -> Result<bool, DbError> {
     db.execute(db::digests::close(&digest.recipient, &digest.id)).await?;
 
     let members = db::deliveries::members(db, &digest.id).await?;
     let wanted = members.iter().filter(|member| member.mode != Mode::Off && !member.is_expired);
 
-    // An event can be in the digest once for each of its channels. Drop the repeats, but only if
-    // their text is the same.
+    // An event can be in the digest once for each of its channels. List the event only once, unless
+    // its text differs between the channels.
     let mut seen = HashSet::new();
     let lines =
         wanted.map(|member| (member.delivery.id.event(), line(&member.delivery, digest.channel)));
@@ -73,8 +74,8 @@ pub(crate) fn is_mail(delivery: &Delivery) -> bool {
     delivery.kind.is_digest() && delivery.channel == Channel::Mail
 }
 
-/// Moves the messages of a digest that cannot be mailed into an in-app digest, because the user
-/// still wants them.
+/// Moves the messages from the digest `mail`, which cannot be mailed, into a new in-app digest,
+/// because the user still wants them.
 pub(crate) async fn move_to_app(tx: &mut Tx, mail: &Delivery) -> Result<(), DbError> {
     let id = mail.id.event().on(Channel::App);
     if db::digests::move_members(tx, &mail.id, &id).await? == 0 {

@@ -1,4 +1,4 @@
-//! Design 2: workers take deliveries from queues, and carry out their plans.
+//! Workers take deliveries from queues, and carry out their plans.
 //!
 //! Each channel has its own queue and its own workers, and so do the urgent messages for push, SMS,
 //! and mail. A backlog of mails therefore delays no urgent SMS. Within a queue, senders and
@@ -58,8 +58,8 @@ impl Dispatcher {
         let db = app.db.clone();
         let reads = Batcher::new(move |ids| read_all(db.clone(), ids));
 
-        // Let these writes use the disk's reserve. If a full disk kept a result from being stored,
-        // the message would be sent again.
+        // Let these writes use the reserved disk space. If a full disk kept a delivery's result
+        // from being stored, the message would be sent again.
         let db = app.db.clone();
         let endings = Batcher::new(move |batch| disk::with_reserve(store_all(db.clone(), batch)));
 
@@ -160,8 +160,8 @@ impl Dispatcher {
         self.end(attempt, delivery, Ending::unsent(delivery, state)).await
     }
 
-    /// Stores the result of a delivery. During a database outage, it keeps retrying, because a new
-    /// attempt would send the message again.
+    /// Stores the result of a delivery. Keeps retrying the write during a database outage, because
+    /// failing the job would send the message again.
     async fn end(
         &self,
         attempt: Attempt,

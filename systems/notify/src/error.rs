@@ -1,4 +1,5 @@
-//! Helpers for errors, which are problem details (RFC 9457). Database errors convert to them, too.
+//! Helpers that create errors in the form of problem details (RFC 9457). Database errors are also
+//! converted to problem details.
 
 use common::Problem;
 use common::problem::invalid;
@@ -6,7 +7,8 @@ use http::StatusCode;
 
 pub(crate) type Result<T, E = Problem> = std::result::Result<T, E>;
 
-/// Returns a 404 error. `what` is a noun, such as `type`.
+/// Returns a 404 error with a message such as "There is no type `x`". `what` is the kind of thing
+/// that is missing, and `name` is its name.
 pub(crate) fn unknown(what: &str, name: &str) -> Problem {
     let kind = format!("notify:unknown-{}", what.replace(' ', "-"));
     Problem::new(StatusCode::NOT_FOUND, &kind, format!("There is no {what} `{name:.64}`."))

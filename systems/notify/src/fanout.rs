@@ -1,4 +1,4 @@
-//! Design 1: an event fans out into one delivery for each channel.
+//! An event fans out into one delivery for each channel.
 //!
 //! The templates are rendered immediately, so the sender gets an error for an unknown user, type,
 //! or field, and a later change of a template cannot break a queued message. Then one transaction
@@ -84,8 +84,8 @@ pub(crate) async fn accept(
     let fanout = match (admitted, key) {
         (Ok(fanout), _) => fanout,
         (Err(problem), None) => return Err(problem),
-        // This may be a retry of an event that was accepted before the template changed or the
-        // queue filled up. If so, return its id instead of the error.
+        // This request may be a retry of an event that was accepted before the template changed or
+        // the queue filled up. If so, return that event's id instead of the error.
         (Err(problem), Some(key)) => {
             let first = jobs::first_result(&app.db, &sender.name, key).await?;
             return first_id(&first.ok_or(problem)?, event);
@@ -98,8 +98,8 @@ pub(crate) async fn accept(
         if let Key::Used(first) =
             jobs::claim_idempotency_key(&mut tx, &sender.name, key, &result).await?
         {
-            // Commit before answering. With SQLite, the first request may be part of the same group
-            // commit, which can still fail.
+            // Commit before answering. With SQLite, the earlier request with this key may be part
+            // of the same group commit, which can still fail.
             tx.commit().await?;
             return first_id(&first, event);
         }
@@ -178,7 +178,8 @@ fn admit(app: &App, sender: &Account, fanout: &Fanout) -> Result<()> {
     Ok(())
 }
 
-/// Returns the id that is stored under an idempotency key, if it belongs to the same event.
+/// Returns the event id in `remembered`, the value that is stored under an idempotency key. Returns
+/// an error if the key was used for a different event.
 fn first_id(remembered: &str, event: &Event) -> Result<EventId> {
     let id = remembered.strip_suffix(&event.fingerprint()).and_then(EventId::parse);
     id.ok_or_else(|| invalid("Idempotency-Key", "a new key for a different event"))
@@ -191,7 +192,7 @@ mod tests {
     /// Fingerprints are stored, so if the hash changed, the retry of an earlier event would get a
     /// 422.
     #[test]
-    fn the_fingerprint_never_changes() {
+    fn an_events_idempotency_fingerprint_is_stable_across_versions() {
         let event = Event {
             kind: EventType::message(),
             recipient: UserName::parse("ada").unwrap(),

@@ -1,4 +1,4 @@
-//! Design 10: in-app messages are numbered rows, and streams read them only after a change.
+//! In-app messages are numbered rows, and streams read them only after a change.
 //!
 //! A stream is a cursor into the table, so a reader misses nothing, and a slow reader needs no
 //! buffer. An idle stream costs no query. Two things wake it:
@@ -68,9 +68,9 @@ pub(crate) struct Inboxes {
 #[derive(Clone, Copy, Default)]
 struct Signal {
     hints: u64,
-    /// The latest message, as of the last sweep. The sequence number alone would not be enough,
-    /// because if a failover loses messages, an inbox can reach the same number again between two
-    /// sweeps.
+    /// The inbox's latest message, as of the last run of `Inboxes::sweep`. The sequence number
+    /// alone would not be enough, because if a failover loses messages, an inbox can reach the same
+    /// number again between two sweeps.
     swept: Option<Cursor>,
 }
 
@@ -102,7 +102,7 @@ impl Inboxes {
         Ok(seq)
     }
 
-    /// Adds a delivery that has waited in a queue, such as a digest.
+    /// Adds a delivery that has waited in a job queue, such as a digest, to its recipient's inbox.
     pub(crate) async fn add(&self, attempt: &Attempt, delivery: &Delivery) -> Result<(), DbError> {
         let mut tx = self.db.begin().await?;
         attempt.finish(&mut tx).await?;
@@ -138,8 +138,9 @@ impl Inboxes {
             Since::Latest => db::inbox::newest(db, user, 1).await,
             Since::Time(time) => db::inbox::before(db, user, *time).await,
             Since::After(event) => match db::inbox::find(db, &event.on(Channel::App)).await? {
-                // Messages with the same number are ordered by user name, so the client has seen
-                // that number only in the inboxes up to the owner's.
+                // `owner` is the recipient of the client's last message. Messages with the same
+                // `seq` are ordered by user name, so the client has seen `seq` only for users whose
+                // names sort at or before `owner`.
                 Some((owner, seq)) if *user <= owner => db::inbox::up_to(db, user, seq).await,
                 Some((_, seq)) => db::inbox::up_to(db, user, Seq(seq.0 - 1)).await,
                 // The id can be unknown after a backup was restored. Start from the beginning,
@@ -157,8 +158,8 @@ impl Inboxes {
                         signal.send_modify(|signal| signal.hints += 1);
                     }
                 }
-                // Ignore lost hints, because the next sweep finds their messages. Waking all
-                // streams would cause a query for each of them.
+                // Ignore lost hints, because the next `sweep` finds the messages that they
+                // announced. Waking all streams instead would cause one query per stream.
                 Event::Lost => {}
             }
         }

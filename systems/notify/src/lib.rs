@@ -22,7 +22,7 @@
 
 #![forbid(unsafe_code)]
 
-// The design.
+// The modules for the eleven design ideas.
 mod digest;
 mod dispatch;
 mod failover;
@@ -35,12 +35,12 @@ mod rate_limit;
 mod retention;
 mod shares;
 
-// The data.
+// The data types.
 mod delivery;
 mod templates;
 mod user;
 
-// The parts that every system has.
+// The HTTP routes, the shared state, the SQL, and other infrastructure.
 mod api;
 mod app;
 mod db;

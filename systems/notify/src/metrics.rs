@@ -20,7 +20,7 @@ pub(crate) struct DeliveryMetrics {
     breaker_open: ByProvider<Gauge>,
 }
 
-/// The series of one provider.
+/// The Prometheus time series for one provider.
 pub(crate) struct ProviderMetrics {
     name: String,
     calls: Family<[(&'static str, String); 2], Counter>,

@@ -9,7 +9,7 @@ use common::accounts::AccountOptions;
 #[derive(Clone, Debug, clap::Parser)]
 #[command(version)]
 pub struct Options {
-    /// The options of all systems.
+    /// The options that most systems share.
     #[command(flatten)]
     pub service: common::Options,
     /// The options for accounts.
@@ -22,15 +22,15 @@ pub struct Options {
     /// unless they are urgent
     #[arg(long, value_name = "NUMBER", default_value_t = 5)]
     pub push_per_hour: u32,
-    /// Rate limit, in events per hour, for each account with the `user` role on each node
+    /// Maximum number of events per hour that an account with the `user` role may send to one node
     #[arg(long, value_name = "NUMBER", default_value_t = 60)]
     pub events_per_hour: u32,
     /// How long a digest collects messages before it is sent [default: 1h, or 15s with demo
     /// providers]
     #[arg(long, value_name = "DURATION", value_parser = voussoir::duration::parse)]
     pub digest_after: Option<Duration>,
-    /// Number of messages at which a queue counts as full, so that events that need it get a 503. A
-    /// single sender can fill half of a queue. Push, SMS, and mail each have one queue for urgent
+    /// Maximum number of messages in a queue. An event that needs a full queue gets a 503. A single
+    /// sender can fill half of a queue. Push, SMS, and mail each have one queue for urgent
     /// messages, and one for the rest
     #[arg(long, value_name = "NUMBER", default_value_t = 2_000_000)]
     pub max_queued: u32,

@@ -1,4 +1,4 @@
-//! Design 4: what happens to a delivery is a pure function of its situation.
+//! What happens to a delivery is a pure function of its situation.
 //!
 //! The decision is made right before each attempt, and not when the event arrives. So an opt-out,
 //! or the start of quiet hours, also stops the messages that are queued.
@@ -6,7 +6,7 @@
 use crate::delivery::{Channel, Delivery, State};
 use crate::user::Mode;
 
-/// What the decision needs to know besides the delivery.
+/// The facts that `decide` needs besides the delivery itself.
 pub(crate) struct Situation {
     pub(crate) mode: Mode,
     pub(crate) is_expired: bool,

@@ -1,4 +1,4 @@
-//! Design 9: each provider is behind one `Policy`.
+//! Each provider is behind one `Policy`.
 //!
 //! | Part of the policy | Purpose |
 //! |---|---|
@@ -6,9 +6,9 @@
 //! | bulkhead | bounds the concurrent calls; recipients get fair shares, and urgent messages go first |
 //! | rate limit | respects the provider's quota, in the same order |
 //!
-//! A policy relies on its caller to classify errors. `blame` does that, and makes sure that the
-//! errors of one recipient do not look like an outage. It must see timeouts too, so they are
-//! applied by the transports, `webhook` and `smtp`, rather than by the policy.
+//! A policy relies on its caller to classify errors. The `blame` module does that, and makes sure
+//! that the errors of one recipient do not look like an outage. `blame` must see timeouts too, so
+//! the transports, `webhook` and `smtp`, apply the timeouts rather than the policy.
 //!
 //! The policy does not use `pause_on_refusal`, because providers also throttle individual
 //! recipients. `Retry-After` therefore delays only the message that got it, which waits in the job
@@ -50,8 +50,8 @@ use crate::delivery::{Channel, Delivery};
 use crate::metrics::{DeliveryMetrics, ProviderMetrics};
 use crate::user::UserName;
 
-/// How long a message waits for the bulkhead before it tries the next provider. The wait for the
-/// rate limit is usually the same.
+/// How long a message waits for the bulkhead before the next provider is tried. The maximum wait
+/// for the rate limit is usually the same (see `max_wait_for_token`).
 pub(crate) const MAX_WAIT: Duration = Duration::from_secs(1);
 
 /// The default number of concurrent calls. It is enough for 100 messages per second to a provider
@@ -113,7 +113,8 @@ impl Provider {
         let concurrency = config.concurrency.map_or(DEFAULT_CONCURRENCY, u16::from);
         let rate_limit = config.rate_limit.unwrap_or(Limit::Unlimited);
         let policy = Policy::builder()
-            // The transports apply the timeouts instead, so that `blame` can classify them.
+            // The webhook and SMTP transports apply their own timeouts, so that `blame` sees
+            // timeouts as errors that it can classify.
             .no_timeout()
             .breaker(config.breaker)
             // The queue needs no limit of its own, because the number of workers bounds it.
@@ -168,8 +169,9 @@ impl Provider {
             _ => ErrorClass::Permanent,
         };
 
-        // Key the policy by the user alone, so that urgent and normal messages use the same share.
-        // With two shares, a recipient whose calls hang could hold all permits of a small provider.
+        // Key the policy by the user alone, so that a user's urgent and normal messages use the
+        // same share of the bulkhead. With a share for each priority, a user whose calls hang could
+        // hold all permits of a provider with a low concurrency limit.
         let policy = self.policy.for_key(user).with_priority(priority);
         let Err(error) = policy.call_once_async_with(call, classify).await else {
             self.blame.note_success();
@@ -295,9 +297,9 @@ fn observer(
     }
 }
 
-/// Returns how long a message can wait for the rate limit. That is the time in which the limit
-/// grants two tokens, so that one message can queue behind another, but at least [`MAX_WAIT`] and
-/// at most ten times as long.
+/// Returns how long a message can wait for the rate limit. This is the time in which the limit
+/// grants two tokens, so that one message can queue behind another. The result is clamped to
+/// between [`MAX_WAIT`] and 10 × `MAX_WAIT`.
 fn max_wait_for_token(limit: Limit) -> Duration {
     let (count, period) = limit.rate();
     let interval = period.checked_div(count).unwrap_or_default();

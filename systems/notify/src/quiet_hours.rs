@@ -1,4 +1,4 @@
-//! Design 7: messages are held while the user sleeps, in the user's local time.
+//! Messages are held while the user sleeps, in the user's local time.
 //!
 //! A held delivery has no job of its own. Instead, one job per user releases all of that user's
 //! held deliveries. When the user changes the quiet hours, one more such job is therefore enough to
@@ -32,8 +32,8 @@ pub(crate) struct QuietHours {
 }
 
 impl QuietHours {
-    /// Returns the end of the quiet hours, or `None` if `now` is not in them. Both are in
-    /// milliseconds.
+    /// Returns when the current quiet hours end, or `None` if `now` is outside of the quiet hours.
+    /// `now` and the result are Unix times in milliseconds.
     fn end(&self, now: i64) -> Option<i64> {
         if !self.contains(now) {
             return None;
@@ -64,8 +64,8 @@ impl Job for Release {
     const QUEUE: &str = "releases";
 }
 
-/// Returns a job that releases a user's deliveries at `time`, or right away. Its key keeps
-/// duplicates of the job out of the queue.
+/// Returns a job that releases a user's held deliveries at `time`, or right away if `time` is
+/// `None`. The job's key keeps duplicates out of the queue.
 fn release_at(user: &UserName, time: Option<i64>) -> NewJob {
     let time = time.unwrap_or(0);
     NewJob::new(&Release(user.clone())).at(time).key(format!("{user} {time}"))
@@ -89,8 +89,9 @@ pub(crate) async fn hold(db: &Db, attempt: &Attempt, delivery: &Delivery) -> Res
     attempt.finish(&mut tx).await?;
     db::deliveries::hold(&mut tx, &delivery.id).await?;
 
-    // Read the quiet hours again under a lock. They may have changed since the plan was made, and
-    // the job for that change may already have run without seeing this delivery.
+    // Read the quiet hours again under a lock. The user may have changed them since we decided to
+    // hold this delivery, and the `Release` job for that change may already have run without seeing
+    // the delivery.
     let quiet = db::users::lock_settings(&mut tx, user).await?.quiet;
     jobs::enqueue(&mut tx, release_at(user, quiet.and_then(|quiet| quiet.end(now())))).await?;
     tx.commit().await
@@ -114,8 +115,8 @@ async fn release(db: Db, user: UserName, attempt: Attempt) -> Result<(), JobErro
     let mut tx = db.begin().await?;
     attempt.finish(&mut tx).await?;
 
-    // Always enqueue a follow-up job. It runs when the quiet hours end or, if they are over,
-    // releases the next batch right away.
+    // Enqueue a follow-up `Release` job in either case. During quiet hours, it runs when they end.
+    // Otherwise, it runs right away, and releases the next batch.
     let mut next = vec![release_at(&user, end)];
     if end.is_none() {
         let released = db::deliveries::release(&mut tx, &user, RELEASED_TOGETHER).await?;

@@ -1,15 +1,15 @@
-//! Design 5: a user gets only a few push messages per hour. The others go into a digest.
+//! A user gets only a few push messages per hour. The others go into a digest.
 //!
 //! The limit is a sliding window log, because a token bucket would allow almost twice as many
 //! messages in one hour. A message takes its token before the call to a provider, and returns the
 //! token if it was not sent. Retries therefore cost nothing, and the end of a long outage does not
 //! release five messages for each hour that it lasted.
 //!
-//! The limiter decides between concurrent messages, but it loses its state when a node restarts or
-//! Redis is flushed. The `deliveries` table does not, so a message also takes a token for each
-//! recent message that is in the table but unknown to the limiter. Concurrent messages may each
-//! take those extra tokens, so after such a loss, the limit can be too strict for an hour, but not
-//! too generous.
+//! The limiter keeps concurrent messages within the limit, but it loses its state when a node
+//! restarts or Redis is flushed. The `deliveries` table survives both, so a message also takes a
+//! token for each recent message that is in the table but unknown to the limiter. Concurrent
+//! messages may each take those extra tokens, so after the limiter has lost its state, the limit
+//! can be too strict for an hour, but not too generous.
 
 use std::time::Duration;
 
@@ -38,8 +38,8 @@ impl PushLimit {
 
         #[cfg(feature = "redis")]
         if let Some(redis) = redis.get() {
-            // Allow Redis a long timeout. No client is waiting for a job, so an exact decision
-            // matters more than a fast one.
+            // Allow Redis a long timeout. The limit is checked in a background job that no client
+            // waits for, so an exact decision matters more than a fast one.
             let redis = redis.clone().with_timeout(Duration::from_secs(2));
             let name = format!("notify-push-{}", db.identity().id);
             let limiter = voussoir::redis::SharedLimiter::builder(name, limit).build(&redis)?;

@@ -1,4 +1,4 @@
-//! Design 11: old deliveries are deleted, so that the table does not grow without bound.
+//! Old deliveries are deleted, so that the table does not grow without bound.
 
 use std::time::Duration;
 
@@ -17,8 +17,8 @@ const INTERVAL: Duration = Duration::from_secs(6 * 3600);
 
 const RETRY_AFTER: Duration = Duration::from_secs(600);
 
-/// The timeout for finding the users with many deliveries. It is long because the query scans an
-/// index of all deliveries.
+/// The timeout for finding the users with many deliveries. The timeout is long because the query
+/// scans an index of all deliveries.
 const SCAN_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Deletes old deliveries at startup, and then periodically. Never returns.

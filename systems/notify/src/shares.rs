@@ -1,4 +1,4 @@
-//! Design 3: neither one sender nor one recipient can monopolize a queue.
+//! Neither one sender nor one recipient can monopolize a queue.
 //!
 //! **Fair queueing.** The job queue gives the owners of its jobs equal shares of the workers. If
 //! senders were the owners, the backlog of one recipient would delay all other messages of its
@@ -30,12 +30,12 @@ use crate::delivery::Channel;
 use crate::error::Result;
 use crate::user::UserName;
 
-/// The sender of digests, and of the messages that have waited for the end of quiet hours. No
-/// account has this name.
+/// The sender name that this service itself uses for digests, and for messages that were held until
+/// the end of quiet hours. No account has this name.
 pub(crate) const NOTIFY: &str = "";
 
-/// The number of lanes for each sender. With more lanes, fewer recipients share a lane, but a
-/// campaign delays the other senders for longer.
+/// The number of lanes into which each sender's recipients are hashed. With more lanes, fewer
+/// recipients share a lane, but a mass mailing delays the other senders for longer.
 const LANES: u16 = 1024;
 
 const COUNT_INTERVAL: Duration = Duration::from_secs(1);
@@ -44,8 +44,8 @@ const COUNT_INTERVAL: Duration = Duration::from_secs(1);
 /// queue.
 const COUNT_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The number of seconds after which a rejected sender should retry, which is about how old the
-/// counts are.
+/// The number of seconds after which a rejected sender should retry. The job counts that caused the
+/// rejection are about this old.
 const RETRY_AFTER: u64 = 5;
 
 /// Returns the lane that owns the jobs from a sender to a recipient. All nodes compute the same
@@ -64,7 +64,7 @@ pub(crate) struct Capacity {
     db: Db,
     jobs: Jobs,
     max_queued: u64,
-    /// The senders that have used up their share of each queue.
+    /// For each queue, the senders that have used up their share of it.
     throttled: Mutex<HashMap<&'static str, HashSet<String>>>,
     gauge: Gauge,
 }
@@ -115,8 +115,8 @@ impl Capacity {
                 tracing::warn!(%error, "cannot count the messages of each sender");
             }
 
-            // Pause ten times as long as the count took, but at most a minute, so that counting a
-            // large backlog does not become a heavy load itself.
+            // Pause ten times as long as the count took, but between a second and a minute, so that
+            // counting a large backlog does not become a heavy load itself.
             sleep((start.elapsed() * 10).clamp(COUNT_INTERVAL, COUNT_TIMEOUT)).await;
         }
     }
@@ -125,7 +125,7 @@ impl Capacity {
         let mut throttled = HashMap::new();
         for &queue in Channel::ALL.iter().flat_map(|channel| channel.queues()) {
             // No sender can have used up its share until the queue is half full, so skip the query
-            // below that.
+            // for an emptier queue.
             if 2 * self.jobs.pending(queue) >= self.max_queued {
                 let lanes = db::shares::pending_by_lane(&self.db, queue).await?;
                 throttled.insert(queue, beyond_their_share(&lanes, self.max_queued));
@@ -154,10 +154,10 @@ fn beyond_their_share(lanes: &[(Client, u64)], max_queued: u64) -> HashSet<Strin
 mod tests {
     use super::*;
 
-    /// The job queue gives each lane one turn per round, so the number of lanes bounds how much a
-    /// campaign can delay other senders.
+    /// The job queue gives each lane one turn per round, so the number of lanes bounds how much one
+    /// sender's mass mailing can delay other senders.
     #[test]
-    fn a_campaign_uses_all_lanes_of_its_sender_and_no_others() {
+    fn a_mass_mailing_uses_all_of_its_senders_queue_lanes_and_no_other_lanes() {
         let recipients =
             (0..20_000).map(|number| UserName::parse(&format!("user{number}")).unwrap());
         let lanes: HashSet<_> = recipients.map(|recipient| lane("shop", &recipient)).collect();

@@ -17,7 +17,7 @@ use crate::user::UserName;
 const MAX_TITLE: usize = 250;
 const MAX_TEXT: usize = 4096;
 
-/// The variable with the name of the recipient, which all templates have.
+/// The name of the template variable that holds the recipient's name. Every template can use it.
 const RECIPIENT: &str = "person";
 
 static JINJA: LazyLock<Environment<'static>> = LazyLock::new(|| {
@@ -34,18 +34,19 @@ pub(crate) struct EventType(String);
 db::newtype!(EventType(String));
 
 impl EventType {
-    /// Returns `None` if no type can have this name.
+    /// Parses the name of an event type. Returns `None` if the name is not valid.
     pub(crate) fn parse(name: &str) -> Option<Self> {
         is_name(name).then(|| Self(name.to_owned()))
     }
 
-    /// Returns the type of messages that are published through ntfy, whose sender chooses the whole
-    /// text.
+    /// Returns the event type for messages that are published through the ntfy API, where the
+    /// sender chooses the whole text.
     pub(crate) fn message() -> Self {
         Self("message".to_owned())
     }
 
-    /// Returns the type of the deliveries that contain other deliveries. It has no templates.
+    /// Returns the event type for digests, which bundle several deliveries into one. This type has
+    /// no templates.
     pub(crate) fn digest() -> Self {
         Self("digest".to_owned())
     }
@@ -61,7 +62,7 @@ impl EventType {
 
 pub(crate) type Data = serde_json::Map<String, serde_json::Value>;
 
-/// The templates of a type. An event goes to the channels in this map.
+/// The templates of an event type, by channel. An event is sent only on the channels in this map.
 pub(crate) type Templates = BTreeMap<Channel, Content>;
 
 /// A title and a text, either as a template or after rendering.

@@ -70,8 +70,8 @@ pub(crate) enum Mode {
 db::text_enum!(Mode { Now = "now", Digest = "digest", Off = "off" });
 
 impl Mode {
-    /// Combines the preference for one type with that for all types. An opt-out from all types
-    /// wins.
+    /// Combines a user's preference for one event type with their preference for all types. The
+    /// preference for the one type wins, unless the user has opted out of all types.
     pub(crate) fn resolve(for_type: Option<Self>, for_all: Option<Self>) -> Self {
         match for_all {
             Some(Self::Off) => Self::Off,

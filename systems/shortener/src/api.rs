@@ -2,7 +2,7 @@
 //! response.
 //!
 //! The shared server code applies a rate limit to each route, and gives each client a fair share.
-//! The routes here only declare their cost, where a redirect costs 1.
+//! The routes here only declare how many rate limit tokens a request costs. A redirect costs 1.
 
 mod caller;
 mod idempotency;
@@ -19,10 +19,10 @@ use common::routes::{Routes, get};
 
 use crate::app::App;
 
-/// The cost of a request that waits for a commit.
+/// The rate limit tokens that a request costs if it waits for a database commit.
 const WRITE: u32 = 2;
 
-/// The cost of a request that reads many rows.
+/// The rate limit tokens that a request costs if it reads many rows.
 const REPORT: u32 = 10;
 
 pub(crate) fn routes(app: &Arc<App>) -> Result<Routes, Error> {

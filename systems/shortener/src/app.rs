@@ -1,4 +1,4 @@
-//! The parts of a node, which all requests share.
+//! The state of a node, which all requests share.
 
 use std::sync::Arc;
 

@@ -1,7 +1,7 @@
-//! Design 5: counting is write-behind, so a redirect does not wait for the database.
+//! Counting is write-behind, so a redirect does not wait for the database.
 //!
 //! The clicks on a link are merged in memory, so a viral link causes two increments per second
-//! however many clicks it gets. The queue keeps them through an outage of the database. The price
+//! however many clicks it gets. The queue also holds the clicks during a database outage. The price
 //! is that `kill -9` loses what is in the queue, which is normally the last half second.
 //!
 //! The exception is a link with a click limit. Its clicks are written before we respond, because
@@ -48,8 +48,8 @@ pub(crate) struct Clicks {
 #[derive(Clone)]
 struct Tally {
     clicks: i64,
-    /// The clicks' details, each with a permit for its share of [`DETAILS_CAPACITY`], which it
-    /// holds until it is stored.
+    /// The details of each click. Each entry holds a permit for the bytes that it takes out of
+    /// [`DETAILS_CAPACITY`], until the entry is stored.
     details: Vec<Arc<(Click, OwnedSemaphorePermit)>>,
 }
 
@@ -143,8 +143,8 @@ impl Clicks {
         }
     }
 
-    /// Returns the minute under which to count a click, and the click's details unless the client
-    /// has used up its budget for them.
+    /// Returns the minute under which to count a click, and the details to store about it. The
+    /// details are `None` if the client has used up its storage budget.
     fn describe(&self, link: &LinkId, domain: &Domain, visit: &Visit) -> (Minute, Option<Click>) {
         let now = time::now();
         let click = Click::new(link, domain, visit, now);
@@ -168,10 +168,11 @@ impl Clicks {
     }
 }
 
-/// The store behind the queue.
+/// The database tables to which the write-behind queue writes the clicks.
 struct Tables {
     db: Db,
-    /// A random id for this process, which has its own rows in `click_counts`.
+    /// A random id for this process. Each process has its own rows in `click_counts`, which carry
+    /// this id.
     writer: i64,
 }
 

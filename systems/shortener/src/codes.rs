@@ -1,13 +1,14 @@
-//! Design 1: a code is a number from a shared counter, in a secret order.
+//! A short code is a number from a shared counter, scrambled with a secret permutation.
 //!
 //! Random codes or hashes of the URL collide more often as the table fills. A plain counter never
-//! collides, but all nodes would have to wait for its row, and anybody could enumerate the links.
-//! So each node reserves a range of numbers with one write, and a keyed permutation turns each
-//! number into a code. A crash only skips the rest of a range.
+//! collides, but all nodes would contend for the counter's database row, and anybody could
+//! enumerate the links. So each node reserves a range of numbers with one write, and a keyed
+//! permutation turns each number into a code. A crash only skips the rest of a range.
 //!
-//! A restore sets the counter back, so the same secret would give the codes of the lost links to
-//! new ones. Each epoch of the database therefore has its own secret. Codes of different epochs can
-//! collide by chance, so `links` skips a code that is taken.
+//! Restoring a backup sets the counter back, so with the same secret, new links would get the codes
+//! of the lost links. A restore therefore starts a new *epoch* of the database, and each epoch has
+//! its own secret. Codes of different epochs can collide by chance, so `links` skips a code that is
+//! taken.
 
 use common::Error;
 use common::db::{Db, DbError};

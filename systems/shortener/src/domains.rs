@@ -1,5 +1,5 @@
-//! The domains of short URLs. There are few, and each request needs them, so each node has all of
-//! them in memory.
+//! The domains of short URLs. There are only a few, and requests need them all the time, so each
+//! node keeps all domains in memory.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,8 +16,8 @@ use crate::orphan::Orphan;
 /// How often a node reloads the domains to pick up other nodes' changes.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The URLs to which a domain redirects orphan visits, keyed by the name of their
-/// [setting](Orphan::setting).
+/// The URLs to which a domain redirects orphan visits, which are visits that reach no link. The
+/// keys are the [setting names](Orphan::setting), such as `baseUrlRedirect`.
 pub(crate) type Redirects = BTreeMap<String, Option<String>>;
 
 pub(crate) struct Domains {
@@ -56,8 +56,8 @@ impl Domains {
         candidates.find(|domain| domains.contains_key(domain)).unwrap_or_default()
     }
 
-    /// Returns the URL to which a domain redirects this kind of orphan visit, without falling back
-    /// to the default domain.
+    /// Returns the URL to which `domain` redirects this kind of orphan visit (a visit that reaches
+    /// no link). Does not fall back to the default domain's setting.
     pub(crate) fn redirect(&self, domain: &Domain, orphan: Orphan) -> Option<String> {
         self.all().get(domain)?.get(orphan.setting())?.clone()
     }

@@ -17,7 +17,7 @@
 
 #![forbid(unsafe_code)]
 
-// The modules described above, and QR codes.
+// The modules that the crate documentation describes, plus `qr_codes`.
 mod cache;
 mod clicks;
 mod codes;
@@ -34,7 +34,7 @@ mod orphan;
 mod rules;
 mod visit;
 
-// The parts that every system has.
+// The modules that each of voussoir's reference systems has.
 mod api;
 mod app;
 mod db;

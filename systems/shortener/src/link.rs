@@ -53,9 +53,9 @@ impl Link {
         self.expires_at.is_some_and(|end| end <= now)
     }
 
-    /// Returns whether `new` is allowed to take over this link's code, which requires that this
-    /// link has expired. Anonymous clients are never allowed to, because an expired link can still
-    /// be printed on posters.
+    /// Returns whether the link `new` is allowed to take over this link's code. This link must have
+    /// expired, and `new` must come from the team. Anonymous clients cannot take over a code,
+    /// because an expired link may still be printed on posters.
     pub(crate) fn yields_to(&self, new: &Self, now: i64) -> bool {
         self.has_expired_at(now) && new.by_team
     }
@@ -75,8 +75,8 @@ pub(crate) fn is_code(code: &str) -> bool {
         && !RESERVED.contains(&code)
 }
 
-/// The id to which a link's clicks and tags refer. Unlike a name, an id is never reused, so a new
-/// link with an old code inherits nothing.
+/// The id that a link's clicks and tags refer to. Unlike a `LinkName`, an id is never reused, so a
+/// new link that reuses an old code does not inherit the old link's clicks and tags.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub(crate) struct LinkId(pub(crate) String);
 
@@ -107,8 +107,8 @@ impl LinkName {
     }
 }
 
-/// A host of short URLs, possibly with a port. The default domain is whichever address reaches the
-/// service, and has no name.
+/// The host name in a short URL, possibly with a port. The default domain has an empty name, and
+/// stands for whichever address is used to reach the service.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Domain(pub(crate) String);
 

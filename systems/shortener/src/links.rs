@@ -1,4 +1,4 @@
-//! Design 2: a write returns when it is durable, and then invalidates the link on all nodes.
+//! A write returns when it is durable, and then invalidates the link on all nodes.
 //!
 //! The database decides who gets a name, so nodes need no other coordination. We invalidate the
 //! cache after the commit, because a reader could otherwise reload the old row. We do not write the
@@ -62,7 +62,8 @@ impl Links {
     }
 
     /// Stores a link under a newly generated code. This needs no cache invalidation, because nobody
-    /// knows the code yet. Even if somebody has guessed it, the miss is cached for only a second.
+    /// knows the code yet. Even if somebody has guessed the code, the "not found" result is cached
+    /// for only a second.
     async fn create_with_code(
         &self,
         mut link: Link,
@@ -72,8 +73,9 @@ impl Links {
         for _ in 0..ATTEMPTS {
             link.code = self.codes.next(length).await.map_err(Problem::unavailable)?;
 
-            // Try the next code if this one is unusable. It can happen to be one of the service's
-            // paths, an alias that a client has chosen, or a code from an earlier epoch.
+            // Try the next code if this one is unusable. A generated code can happen to equal one
+            // of the service's paths, an alias that a client has chosen, or a code that was
+            // generated before the database was restored from a backup.
             if link::is_code(&link.code)
                 && !self.would_hide_another(&link).await?
                 && self.insert(&link, commit).await?
@@ -96,7 +98,7 @@ impl Links {
         Ok(db::links::find(&self.db, &name).await?.is_some())
     }
 
-    /// Returns `false` if the name of the link is taken.
+    /// Stores a link. Returns `false` if the link's name is taken.
     async fn insert(&self, link: &Link, commit: Commit) -> Result<bool, WriteError> {
         if commit == Commit::Implicit && link.tags.is_empty() {
             return db::links::insert_without_tags(&self.db, link)
@@ -142,8 +144,8 @@ impl Links {
         if let Some(old) = &old {
             db::links::delete(&mut tx, &old.id).await?;
 
-            // If the old link is gone for good, delete its clicks in a background job, because a
-            // popular link has too many for one transaction.
+            // Unless the new link keeps the old link's id, delete the old link's clicks. Use a
+            // background job, because a popular link has too many clicks for one transaction.
             if new.as_ref().is_none_or(|new| new.id != old.id) {
                 jobs::enqueue(&mut tx, &DeleteClicks(old.id.clone())).await?;
             }

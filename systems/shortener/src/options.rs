@@ -8,14 +8,14 @@ use voussoir::ratelimit::Limit;
 #[derive(Clone, Debug, Parser)]
 #[command(name = "shortener", version)]
 pub struct Options {
-    /// The options that all systems share.
+    /// The options that most systems share.
     #[command(flatten)]
     pub service: common::Options,
     /// Base URL of the short links, such as `https://sho.rt` [default: the address that the client
     /// used]
     #[arg(long, value_name = "URL")]
     pub public_url: Option<Url>,
-    /// Rate limit for the links that each client without the API key creates; repeat the option to
+    /// Rate limit for creating links, for each client without the API key; repeat the option to
     /// combine several limits
     #[arg(long, value_name = "LIMIT", default_values = ["60/min burst 60", "1000/day"])]
     pub limit: Vec<Limit>,

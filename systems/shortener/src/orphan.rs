@@ -25,7 +25,7 @@ impl Orphan {
         }
     }
 
-    /// Returns the name of the setting with which a domain redirects such visits.
+    /// Returns the name of the domain setting that says where to redirect this kind of visit.
     pub(crate) fn setting(self) -> &'static str {
         match self {
             Self::Home => "baseUrlRedirect",
@@ -34,8 +34,8 @@ impl Orphan {
         }
     }
 
-    /// Returns the pseudo link id under which such visits are stored as clicks. It starts with `!`,
-    /// so it cannot collide with a real link's id.
+    /// Returns the pseudo link id under which this kind of visit is stored as a click. The id
+    /// starts with `!`, so it cannot collide with a real link's id.
     pub(crate) fn id(self) -> LinkId {
         LinkId(format!("!{}", self.name()))
     }

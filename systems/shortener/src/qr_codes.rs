@@ -35,7 +35,8 @@ impl QrCodes {
         let permit = self.threads.for_key(&Client::current()).acquire_async().await;
         let permit = permit.map_err(|error| problem::busy("QR codes", error))?;
 
-        // The thread holds the permit, because it keeps running if the request is canceled.
+        // Move the permit into the blocking task, which keeps running even if the request is
+        // canceled.
         let drawing = tokio::task::spawn_blocking(move || {
             let _permit = permit;
             let code = QrCode::new(&url);

@@ -1,4 +1,4 @@
-//! Design 7: nothing that anonymous clients send is stored without a bound.
+//! Nothing that anonymous clients send is stored without a bound.
 //!
 //! Each kind of data has two bounds. The per-client bound keeps one client's flood from displacing
 //! other clients' data. The global bound protects the disk, because an attacker can have many
@@ -38,8 +38,8 @@ const DETAILS_PER_HOUR: u32 = 256 << 10;
 
 const KEEP_ORPHANS: u32 = 5_000;
 
-/// How long counts are kept by the minute before they are rolled up. This must cover the 24 hours
-/// that the statistics show.
+/// How many minutes the per-minute click counts are kept before they are summed into one row per
+/// link. This must cover the 24 hours that the statistics show.
 const KEEP_MINUTES: i64 = 48 * 60;
 
 const SWEEP_INTERVAL: Duration = Duration::from_secs(60);
@@ -82,7 +82,8 @@ impl Retention {
         })
     }
 
-    /// Charges a client for the details of a click. Returns `false` if its budget is used up.
+    /// Takes `bytes` from the client's hourly budget for storing click details. Returns `false` if
+    /// the budget is used up.
     pub(crate) fn admit_details(&self, client: &str, bytes: u32) -> bool {
         self.details.check_n(client, bytes).is_allowed()
     }
@@ -100,12 +101,12 @@ impl Retention {
         self.public_links.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// Enforces the global bounds once a minute. Every node does this, so no leader is needed.
-    /// Never returns.
+    /// Deletes old clicks and expired links once a minute, to keep them within the limits for all
+    /// clients. Every node does this, so no leader is needed. Never returns.
     pub(crate) async fn run(&self, links: &Links) {
         loop {
-            // Let the deletions use the disk's reserve, because even deleting needs space in the
-            // database's log, and it has to work when the disk is almost full.
+            // Let the deletions use the reserved disk space. They must work when the disk is almost
+            // full, and even deleting needs space in the database's log.
             if let Err(error) = disk::with_reserve(self.sweep()).await {
                 tracing::warn!(%error, "cannot delete old clicks");
             }
@@ -132,11 +133,12 @@ impl Retention {
         Ok(())
     }
 
-    /// Deletes expired anonymous links until a tenth of `--max-public-links` is free. The remaining
-    /// expired links keep returning 410.
+    /// Deletes expired anonymous links until the number of all anonymous links is down to 90% of
+    /// `--max-public-links`. The remaining expired links keep returning 410.
     ///
-    /// The counter never goes back within an epoch, so a deleted link's code can only be generated
-    /// again by chance, such as with a new epoch's secret.
+    /// Short codes are generated from a counter that only goes back when a backup is restored, and
+    /// a restore also changes the secret that scrambles the counter. A deleted link's code can
+    /// therefore be generated again only by chance.
     async fn delete_expired(&self, links: &Links) -> Result<(), Problem> {
         let target = u64::from(self.max_public_links) * 9 / 10;
 
@@ -152,8 +154,8 @@ impl Retention {
                 return Ok(());
             }
 
-            // Check each link again under its lock. Since the query, the team may have edited it,
-            // or a new link may have taken its name.
+            // Check each link again under its lock. Since the query, someone with the team's API
+            // key may have edited the link, or a new link may have taken its name.
             let stays = |link: &Link| link.by_team || !link.has_expired_at(now);
             for name in names {
                 links.change(&name, |link| link.filter(stays)).await?;
@@ -183,7 +185,7 @@ impl Retention {
     }
 }
 
-/// Deletes the details and the counts of a link's clicks, and returns the number of these clicks.
+/// Deletes the details and the counts of a link's clicks, and returns how many clicks the link had.
 pub(crate) async fn delete_clicks(db: &Db, link: LinkId) -> Result<i64, DbError> {
     let source = Source::Link(link.clone());
     while db::clicks::delete(db, &source, i64::MAX, BATCH).await? == BATCH {}

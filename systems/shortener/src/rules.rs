@@ -9,7 +9,7 @@ use voussoir::tower::Network;
 
 use crate::visit::{BROWSERS, DEVICES, Visit, browser, device};
 
-/// A rule that sends a visit to `long_url` if it meets all of the conditions.
+/// A rule that redirects a visit to `long_url` if the visit meets all of the conditions.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Rule {
@@ -49,7 +49,7 @@ impl Rule {
 }
 
 impl Condition {
-    /// Returns whether any visit could meet the condition.
+    /// Returns whether it is possible for a visit to meet the condition.
     pub(crate) fn is_valid(&self) -> bool {
         let value = self.match_value.as_deref().unwrap_or_default();
         match self.r#type {

@@ -1,9 +1,9 @@
-//! Design 6: all readers of a link's statistics share one query.
+//! All readers of a link's statistics share one query.
 //!
 //! A viral link's statistics page is public and reloads itself, and its queries cost far more than
-//! a redirect. With a short TTL and single flight, that cost does not depend on the number of
-//! readers. It does not depend on the number of clicks either, because totals come from the stored
-//! counts, and breakdowns from a sample of the newest clicks.
+//! a redirect. With a short TTL and single flight, the database load does not depend on the number
+//! of readers. The load does not depend on the number of clicks either, because totals come from
+//! the stored counts, and breakdowns from a sample of the newest clicks.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashSet};
@@ -23,8 +23,8 @@ use crate::error::Result;
 use crate::link::LinkId;
 use crate::visit::browser;
 
-/// How long statistics are cached, which is short enough to look live. However many visitors watch
-/// a link, it is loaded only once in this time.
+/// How long statistics are cached. This is short enough for them to look live. However many
+/// visitors watch a link, its statistics are loaded only once in this time.
 const TTL: Duration = Duration::from_secs(2);
 
 /// The sample of newest clicks from which the breakdowns by referrer, browser, and network are
@@ -88,7 +88,7 @@ fn most_frequent(names: impl Iterator<Item = String>) -> Vec<(String, usize)> {
     counts
 }
 
-/// Returns the host of a referrer.
+/// Returns the host of a referrer, or `direct` if it has none.
 fn site(referrer: &str) -> String {
     let url = Url::parse(referrer).ok();
     url.as_ref().and_then(Url::host_str).unwrap_or("direct").to_owned()

@@ -1,4 +1,4 @@
-//! Design 4: where a link leads is a pure function of the link and the visit.
+//! Where a link leads is a pure function of the link and the visit.
 //!
 //! A link carries its rules, so one cached entry serves all visitors, and a redirect needs no I/O.
 
@@ -9,8 +9,9 @@ use url::{Url, form_urlencoded};
 use crate::link::Link;
 use crate::visit::Visit;
 
-/// Returns the URL to redirect a visit to, which is that of the first matching rule, or else the
-/// link's own. If the link has `forward_query` set, the visit's query parameters are added.
+/// Returns the URL to redirect a visit to: the URL of the first matching rule, or the link's own
+/// URL if no rule matches. If the link has `forward_query` set, the visit's query parameters are
+/// added.
 pub(crate) fn choose(link: &Link, visit: &Visit) -> String {
     let rule = link.rules.iter().find(|rule| rule.matches(visit));
     let target = rule.map_or(&link.url, |rule| &rule.long_url);

@@ -54,7 +54,8 @@ impl Visit {
         format!("{}{}", origin::own(&self.headers).unwrap_or_default(), self.uri)
     }
 
-    /// Returns the first 24 bits of the address, or 48 of an IPv6 address.
+    /// Returns the visitor's network: the first 24 bits of an IPv4 address, or the first 48 bits of
+    /// an IPv6 address.
     pub(crate) fn anonymized_address(&self) -> String {
         let address = self.client.address();
         let network = Network::new(address, if address.is_ipv4() { 24 } else { 48 });

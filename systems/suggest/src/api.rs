@@ -1,9 +1,10 @@
 //! The HTTP API. A handler validates its request, calls the domain logic, and serializes the
 //! result.
 //!
-//! The server gives each route a rate limit and a fair share for each client. A route declares its
-//! cost, where the request for one keystroke costs 1. Keystrokes and reported searches also run
-//! behind the layers in `load_shedding`.
+//! The server gives each route a rate limit and a fair share for each client. Each route declares
+//! how much a request counts against the rate limit, with an autocomplete request (one keystroke)
+//! counting as 1. Autocomplete requests and reported searches also pass through the layers in
+//! `load_shedding`.
 
 mod complete;
 mod load_shedding;
@@ -22,7 +23,8 @@ use tower_http::cors::CorsLayer;
 
 use crate::app::App;
 
-/// The cost of a request that waits for a commit.
+/// The rate limit cost of a request that waits for a database commit. An autocomplete request costs
+/// 1.
 const WRITE: u32 = 2;
 
 /// The maximum size of a request body. It is enough for a query and 20 earlier searches in any

@@ -1,4 +1,4 @@
-//! The parts of a node, which all requests share.
+//! `App`, the state that all requests to a node share.
 
 use std::sync::Arc;
 
@@ -40,8 +40,8 @@ impl App {
         let retention = Arc::new(Retention::new(&db, &options, registry));
         let refresh = Refresh::open(&db, &secret, &suggestions, &options, registry).await?;
 
-        // Empty the database's log, because it could still contain erased text if a crash
-        // interrupted an erasure.
+        // Empty SQLite's write-ahead log. If a crash interrupted the erasure of a phrase, the log
+        // could still contain that phrase.
         db::truncate_log(&db).await?;
 
         Ok(Self {

@@ -1,8 +1,8 @@
-//! Design 6: a blocked phrase is stored as a hash and a length, so the blocklist does not contain
-//! the text that it hides.
+//! A blocked phrase is stored as a hash and a length, so the blocklist does not contain the text
+//! that it hides.
 //!
 //! This matters because operators often block a name or a leaked secret. To check a phrase, a node
-//! hashes each run of whole words in it that has the same length as a blocked phrase.
+//! hashes each sequence of consecutive words that has the same length as some blocked phrase.
 
 use std::collections::HashSet;
 

@@ -1,4 +1,4 @@
-//! Design 7: a phrase or a user is deleted in small batches, while the service runs.
+//! A phrase or a user is deleted in small batches, while the service runs.
 //!
 //! In SQLite, every transaction blocks all other writes, so the size of a batch must not grow with
 //! the table. Each batch leaves a consistent state. A batch that deletes the text of a phrase also
@@ -38,12 +38,13 @@ impl Erasure {
         Ok(is_found)
     }
 
-    /// Deletes the searches of a cookie or a network, and the text of the phrases that then have
-    /// too few users. Returns whether anything was stored.
+    /// Deletes the searches of a user, who is identified by a cookie or a network address. Also
+    /// deletes the text of each phrase that is left with too few users. Returns whether anything
+    /// was stored.
     ///
     /// A user has a different pseudonym for each phrase, so that the database does not show which
-    /// searches come from the same user. That also means that no index can find them, so this scans
-    /// the whole table, one page at a time.
+    /// searches come from the same user. As a result, no index can find a user's searches, so this
+    /// method scans the whole table, one page at a time.
     pub(crate) async fn erase_user(&self, user: &str) -> Result<bool, DbError> {
         let mut is_found = false;
         let mut phrases = BTreeSet::new();
@@ -83,8 +84,8 @@ impl Erasure {
             let deleted = db::searches::delete_some_of_phrase(&mut tx, phrase).await?;
             is_found |= deleted > 0;
 
-            // Delete the text only with the last batch. Otherwise, the remaining searches would be
-            // enough for the next search to publish it again.
+            // Delete the phrase's text only with the last batch. Otherwise, enough searches could
+            // remain that one new search would publish the phrase again.
             let is_last = deleted < db::BATCH;
             if is_last && db::phrases::withdraw(&mut tx, phrase).await? {
                 is_found = true;

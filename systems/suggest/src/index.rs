@@ -1,4 +1,4 @@
-//! Design 4: popularity decays exponentially, and a new index is built from scratch.
+//! Popularity decays exponentially, and a new index is built from scratch.
 //!
 //! An index is immutable and compressed. It is built from the operator's list and the stored
 //! searches, so whatever has been erased or has expired is missing from the next index.
@@ -15,16 +15,16 @@ use crate::db::phrases::{Popularity, TYPED};
 use crate::db::state::Version;
 use crate::text::FOLD;
 
-/// The time after which a search counts half as much. A day evens out the differences between
-/// hours, and still lets news rise quickly.
+/// The time after which a search counts half as much. A day is long enough to even out busy and
+/// quiet hours, and short enough that a trending phrase rises quickly.
 const HALF_LIFE: Duration = Duration::from_hours(24);
 
 /// The phrases that come with the program.
 const WORDS: &str = include_str!("../words/words.tsv");
 
 pub(crate) struct Indexes {
-    /// The index of phrases. A phrase's payload is how much of its total is already included in its
-    /// weight.
+    /// The index of phrases. A phrase's payload is the part of its `total` (the sum of its
+    /// searches' weights in the database) that its weight in this index already includes.
     pub(crate) phrases: Index<Vec<u8>, DecayedWeight>,
     /// The words of all phrases, for correcting typos.
     pub(crate) words: Index<Vec<u8>, DecayedWeight>,
@@ -69,8 +69,8 @@ pub(crate) fn build(
     let file = list.map(fs::read_to_string).transpose();
     let file = file.map_err(|error| format!("cannot read the file of `--words`: {error}"))?;
 
-    // `terms` lets a query match words in any order. Spellings that fold to the same phrase add up
-    // their popularity.
+    // `terms` lets a query match words in any order. If several spellings are the same phrase after
+    // normalization with `FOLD`, their popularity is added up.
     let mut phrases = Index::builder().fold(FOLD).terms(true).duplicates(Duplicates::Sum);
     for (number, line) in (1..).zip(file.as_deref().unwrap_or(WORDS).lines()) {
         if line.trim().is_empty() {

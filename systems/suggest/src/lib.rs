@@ -6,21 +6,22 @@
 //!    database.
 //! 2. `searches`: the text of a search is stored only after enough users have searched for it
 //!    (k-anonymity).
-//! 3. `secret`: until then, the database has only keyed hashes of the phrase and of its users
-//!    (pseudonymization).
-//! 4. `index`: popularity decays exponentially, and a new index is built from scratch.
+//! 3. `secret`: until a phrase has enough users, the database has only keyed hashes of the phrase
+//!    and of its users (pseudonymization).
+//! 4. `index`: popularity decays exponentially, and each new index is built from scratch instead of
+//!    being updated.
 //! 5. `refresh`: nodes share only the database, which they poll for new phrases and commands.
 //! 6. `blocklist`: a blocked phrase is stored as a hash, so the blocklist does not contain the text
 //!    that it hides.
 //! 7. `erasure`: a phrase or a user is deleted in small batches, while the service runs.
-//! 8. `retention`: everything that anonymous clients cause to be stored has a limit.
+//! 8. `retention`: there is a limit on all data that anonymous clients can make the service store.
 //!
 //! `api` has the HTTP routes, and `db` has all SQL. To follow a keystroke, start in
 //! `api/complete.rs`. To follow a search, start in `api/search.rs`.
 
 #![forbid(unsafe_code)]
 
-// The design.
+// The modules described above.
 mod blocklist;
 mod erasure;
 mod index;
@@ -30,11 +31,11 @@ mod searches;
 mod secret;
 mod suggestions;
 
-// The rules for strings.
+// Typo correction and text normalization.
 mod spelling;
 mod text;
 
-// The parts that every system has.
+// The supporting code: routes, shared state, SQL, and options.
 mod api;
 mod app;
 mod db;

@@ -11,7 +11,7 @@ use voussoir::ratelimit::Limit;
 #[derive(Clone, Debug, Parser)]
 #[command(name = "suggest", version)]
 pub struct Options {
-    /// Options of every system.
+    /// The options that most systems share.
     #[command(flatten)]
     pub service: common::Options,
     /// File with the phrases to start with. Each line has a phrase, a tab, and its popularity
@@ -32,8 +32,8 @@ pub struct Options {
     /// Website that may use the suggestions, such as `https://shop.example`. Can be repeated
     #[arg(long, value_name = "URL", value_parser = origin)]
     pub origin: Vec<HeaderValue>,
-    /// Secret that authorizes the operator's commands, and is the key for the stored hashes. It
-    /// must be the same on all nodes [default: the file `key` in the data directory]
+    /// Secret that authorizes the operator's commands, and is also the key for computing the stored
+    /// hashes. It must be the same on all nodes [default: the file `key` in the data directory]
     #[arg(long, value_name = "KEY", env = "API_KEY", hide_env_values = true)]
     pub api_key: Option<String>,
 }

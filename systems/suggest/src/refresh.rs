@@ -1,10 +1,10 @@
-//! Design 5: nodes share only the database, which they poll for new phrases and commands.
+//! Nodes share only the database, which they poll for new phrases and commands.
 //!
-//! The operator's commands reach the nodes by increasing a version in the database. A node that
-//! sees a new version reloads the blocklist, which applies immediately, and then builds a new
-//! index. Only the loops in this file do these things, so they need no lock. A command just wakes
-//! them and waits for the result. Polling continues during a build, and other requests wait for
-//! neither.
+//! An operator's command, such as blocking a phrase, reaches the nodes by increasing a version in
+//! the database. A node that sees a new version reloads the blocklist, which applies immediately,
+//! and then builds a new index. Only the loops in this file reload and build, so they need no lock.
+//! The request handler for a command just wakes the loops and waits for the result. Polling
+//! continues during a build, and other requests never wait for a poll or a build.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -28,8 +28,9 @@ use crate::options::Options;
 use crate::secret::{PhraseId, Secret};
 use crate::suggestions::Suggestions;
 
-/// A polling schedule. A phrase's row is committed some time after its timestamp, so each poll
-/// reads the rows from `overlap_ms` before the previous poll onward.
+/// A polling schedule. A phrase's row may be committed some time after the timestamp that it
+/// contains. To avoid missing such rows, each poll starts reading `overlap_ms` before the time of
+/// the previous poll.
 struct Poll {
     interval: Duration,
     overlap_ms: i64,
@@ -37,8 +38,8 @@ struct Poll {
 
 const FAST_POLL: Poll = Poll { interval: Duration::from_millis(250), overlap_ms: 2_000 };
 
-/// A second poll that catches slow commits. Its overlap covers all of a transaction's timeouts,
-/// which would be too expensive for the fast poll.
+/// A second poll that catches slow commits. Its overlap is as long as all of a transaction's
+/// timeouts together. Rereading that much in every `FAST_POLL` would be too expensive.
 const SLOW_POLL: Poll = Poll { interval: Duration::from_secs(5), overlap_ms: 16_000 };
 
 /// The pause after a failure.
@@ -51,7 +52,7 @@ const MAX_AGE: Duration = Duration::from_mins(15);
 /// queries.
 const MAX_CHANGES: usize = 10_000;
 
-/// How long a command waits for the next index.
+/// How long an operator's command, such as blocking a phrase, waits for the index to be rebuilt.
 const BUILD_TIMEOUT: Duration = Duration::from_secs(25);
 
 pub(crate) struct Refresh {
@@ -114,7 +115,7 @@ impl Refresh {
         );
     }
 
-    /// Waits until the suggestions of this node reflect all commands so far.
+    /// Waits until this node's suggestions reflect all operator commands so far.
     pub(crate) async fn catch_up(&self) -> Result<(), Error> {
         let version = db::state::version(&self.db).await?;
         self.poll_now.notify_one();

@@ -1,7 +1,7 @@
-//! Design 8: everything that anonymous clients cause to be stored has a limit.
+//! There is a limit on all data that anonymous clients can make the system store.
 //!
-//! A search is a row of fixed size, and a phrase is kept only as long as one of its searches. So
-//! bounding the searches also bounds the phrases, on the disk and in the index.
+//! A search is a row of fixed size, and a phrase is kept only while a stored search refers to it.
+//! So limiting the searches also limits the phrases, on the disk and in the index.
 //!
 //! | Bound | Why |
 //! |---|---|
@@ -55,11 +55,12 @@ impl Retention {
         within_limit(self.budgets.check(network), "searches")
     }
 
-    /// Periodically deletes the searches that are too many or too old. Every node does this, so no
-    /// leader is needed. Never returns.
+    /// Periodically deletes the searches that are too old or exceed `--keep-searches`. Every node
+    /// does this, so no leader is needed. Never returns.
     pub(crate) async fn run(&self) {
         loop {
-            // Use the disk's reserve, because even deleting needs space for the database's log.
+            // Allow the use of the reserved disk space, because even a deletion needs space for the
+            // database's log.
             match disk::with_reserve(self.sweep()).await {
                 Ok(()) => _ = self.sweeps.inc(),
                 Err(error) => tracing::warn!(%error, "cannot delete old searches"),
@@ -84,8 +85,8 @@ impl Retention {
         Ok(())
     }
 
-    /// Deletes at most `limit` searches that are not newer than `last`, and the phrases that then
-    /// have none.
+    /// Deletes up to `limit` of the oldest searches, but none that is newer than `last`. Also
+    /// deletes the phrases that have no searches left.
     async fn delete_oldest(&self, last: RowKey, mut limit: u64) -> Result<(), DbError> {
         while limit > 0 {
             let mut tx = db::searches::begin_deletion(&self.db).await?;

@@ -1,5 +1,4 @@
-//! Design 2: the text of a search is stored only after enough users have searched for it
-//! (k-anonymity).
+//! The text of a search is stored only after enough users have searched for it (k-anonymity).
 //!
 //! The database therefore does not contain a password that someone has typed into the wrong field,
 //! and a single user cannot push a phrase on everyone else. One user can have many cookies or many
@@ -77,8 +76,8 @@ impl Searches {
         self.suggestions.learn(total).map_err(Problem::unavailable)
     }
 
-    /// Stores a search. Returns the phrase's new total if the search counts and the phrase is
-    /// public.
+    /// Stores a search, and returns the phrase's new total. Returns `None` if the phrase is not
+    /// public, or if the same cookie or address has already searched for it in this hour.
     async fn store(&self, search: &Search, text: &str) -> Result<Option<PhraseTotal>, DbError> {
         // A phrase from the operator's list is public already, so it needs no minimum number of
         // users.

@@ -1,4 +1,4 @@
-//! Design 3: the database has only keyed hashes of users and of rare phrases (pseudonymization).
+//! The database has only keyed hashes of users and of rare phrases (pseudonymization).
 //!
 //! The key is not in the database, so whoever gets a copy of the database cannot find a phrase or
 //! an address by brute force. The same secret serves as the operator's API key.
@@ -19,22 +19,22 @@ use crate::text::Form;
 const MIN_LEN: usize = 16;
 
 db::id!(
-    /// The hash of a [clean](crate::text::clean) phrase.
+    /// The hash of a phrase after [`clean`](crate::text::clean) has been applied to it.
     pub(crate) PhraseId
 );
 
 db::id!(
-    /// The hash of a [`Form`], which all spellings of a phrase share.
+    /// The hash of a phrase's normalized [`Form`]. All spellings of the phrase have the same hash.
     pub(crate) FormId
 );
 
 db::id!(
-    /// The hash of a user's cookie or address. It differs for each phrase, so the database does not
-    /// show which searches come from the same user.
+    /// The hash of a user's cookie or address. The hash differs for each phrase, so the database
+    /// does not show which searches come from the same user.
     pub(crate) Pseudonym
 );
 
-/// All that is stored of a blocked phrase.
+/// What the database stores about a blocked phrase. The text itself is not stored.
 pub(crate) struct Block {
     pub(crate) form: FormId,
     /// The length of the phrase's [`Form`], in bytes.
@@ -76,7 +76,7 @@ impl Secret {
         PhraseId(self.hash(text))
     }
 
-    /// Hashes the letters of a [`Form`], or a part of them.
+    /// Hashes the `letters` of a [`Form`], or a substring of them.
     pub(crate) fn form(&self, letters: &str) -> FormId {
         FormId(self.hash(letters))
     }
@@ -86,7 +86,7 @@ impl Secret {
         Block { form: self.form(&letters), length: letters.len() }
     }
 
-    /// Hashes `user`, which is a cookie or a network.
+    /// Returns a user's pseudonym for one phrase. `user` is the user's cookie or network address.
     pub(crate) fn pseudonym(&self, user: &str, phrase: PhraseId) -> Pseudonym {
         Pseudonym(self.hash(&format!("{phrase}\0{user}")))
     }

@@ -10,7 +10,8 @@ use crate::text::FOLD;
 /// The number of similar words that are tried for each word.
 const CANDIDATES: usize = 4;
 
-/// The maximum number of words in a query that is corrected. Each word costs several searches.
+/// The maximum number of words that a query can have and still be corrected. Each word costs
+/// several index searches.
 const MAX_WORDS: usize = 8;
 
 /// The maximum length, in bytes, of a filler word that can be dropped from a query, such as `in` or
@@ -29,8 +30,8 @@ pub(crate) fn correct(
     let last = words.len().checked_sub(1).filter(|&last| last < MAX_WORDS)?;
     let mut query = vec![String::new(); words.len()];
 
-    // Correct the longest words first, because they say the most about the phrase. The short words
-    // then have to fit them.
+    // Correct the longest words first, because they narrow down the phrase the most. Each shorter
+    // word must then occur in a phrase together with the words that are already corrected.
     words.sort_by_key(|(_, word)| Reverse(word.len()));
     for (at, word) in words {
         // Add a space after every word but the last, so that only the last one is matched as a

@@ -10,7 +10,8 @@ pub(crate) const FOLD: Fold = Fold::ALL;
 /// The longest phrase that is stored or completed, in characters.
 pub(crate) const MAX_LEN: usize = 100;
 
-/// The number of digits at which a number could be a phone, card, or account number.
+/// A number with at least this many digits could be a phone, card, or account number, so we do not
+/// publish it.
 const MANY_DIGITS: usize = 6;
 
 /// Returns a search as it would be suggested: in lower case, with single spaces, and without hidden
@@ -23,7 +24,7 @@ pub(crate) fn clean(text: &str) -> String {
     text.split_whitespace().collect::<Vec<_>>().join(" ")
 }
 
-/// Returns whether a [clean] phrase may be suggested, unless it is blocked.
+/// Returns whether a [clean] phrase is fit to be suggested. This does not check the blocklist.
 pub(crate) fn is_publishable(text: &str) -> bool {
     let folded = FOLD.fold(text);
     text.chars().count() <= MAX_LEN
@@ -33,8 +34,8 @@ pub(crate) fn is_publishable(text: &str) -> bool {
         && !has_long_number(&folded)
 }
 
-/// Returns whether a character is invisible, and so can carry a hidden message or reverse the text
-/// (U+202E).
+/// Returns whether a character is invisible. Such characters can carry a hidden message or, like
+/// U+202E, reverse the displayed text.
 fn is_hidden(character: char) -> bool {
     // Keep the joiners and the variation selectors, because Persian, Indic scripts, and emoji are
     // displayed wrongly without them.
@@ -72,8 +73,8 @@ pub(crate) struct Form {
 impl Form {
     pub(crate) fn of(text: &str) -> Self {
         let text = FOLD.fold(text);
-        // If the string consists only of symbols, such as an emoji, keep them. Its form would
-        // otherwise be empty.
+        // If the string consists only of symbols, such as an emoji, keep the symbols. Otherwise,
+        // `letters` would be empty.
         let has_words = text.contains(char::is_alphanumeric);
 
         let mut letters = String::new();
@@ -101,7 +102,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_long_number_is_not_published_however_its_digits_are_grouped() {
+    fn a_phrase_with_a_six_digit_number_is_not_publishable_even_with_separators() {
         for digits in ["555010", "٥٥٥٠١٠", "５５５０１０"] {
             for (at, _) in digits.char_indices().skip(1) {
                 let (start, end) = digits.split_at(at);
@@ -130,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn joiners_are_kept_in_a_phrase_but_are_not_publishable_alone() {
+    fn zero_width_joiners_are_kept_in_a_phrase_but_are_not_publishable_alone() {
         for text in ["می\u{200c}خواهم", "👩\u{200d}💻", "❤\u{fe0f}"] {
             assert_eq!(clean(text), text);
             assert!(is_publishable(text));

@@ -6,15 +6,16 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::{env, thread};
 
-/// Runs a script from `systems/testing/clients` with Node.js. The script must print `passed` at its
-/// end.
+/// Runs a script from `systems/testing/clients` with Node.js, if [`has_clients`] returns `true`.
+/// The script must print `passed` at its end.
 pub fn client(script: &str, arguments: &[&str]) {
     if has_clients() {
         run_script("node", script, arguments);
     }
 }
 
-/// Returns whether [`client`] can run scripts.
+/// Returns whether Node.js and the npm packages that [`client`] needs are installed. If not, also
+/// reports the test as skipped, or panics in CI.
 pub fn has_clients() -> bool {
     let hint = "run `npm ci` in systems/testing/clients first";
     installed("node") && require(directory().join("node_modules").is_dir(), hint)
@@ -34,14 +35,16 @@ pub fn program(name: &str, arguments: &[&str]) -> Option<String> {
     installed(name).then(|| output(Command::new(name).args(arguments)))
 }
 
-/// Returns whether a program is in `PATH`.
+/// Returns whether a program is in `PATH`. If not, also reports the test as skipped, or panics in
+/// CI.
 pub fn installed(name: &str) -> bool {
     let directories = env::var_os("PATH").unwrap_or_default();
     let found = env::split_paths(&directories).any(|directory| directory.join(name).is_file());
     require(found, &format!("{name} is not installed"))
 }
 
-/// Returns whether `python3` can import these modules.
+/// Returns whether `python3` can import these modules. If not, also reports the test as skipped, or
+/// panics in CI.
 pub fn has_python(modules: &[&str]) -> bool {
     let find =
         "import importlib.util, sys; assert all(map(importlib.util.find_spec, sys.argv[1:]))";

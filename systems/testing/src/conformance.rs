@@ -60,7 +60,7 @@ pub use scene::Failure;
 pub use system::{Dependency, Description, Role, System};
 pub use tls::check_tls;
 
-/// The result of a step. An error fails its scene.
+/// The result of a step in a test scenario (scene). An error makes the whole scene fail.
 pub type Result<T = (), E = Box<dyn std::error::Error + Send + Sync>> = std::result::Result<T, E>;
 
 /// Runs the suite, and panics if a scene fails.

@@ -45,12 +45,12 @@ impl Postgres {
         Some(server)
     }
 
-    /// Returns storage with the database of this server, and a new data directory.
+    /// Returns a `Data` that uses this server's database and a new data directory.
     pub fn data(&self) -> Data {
         Data::local().with_store(format!("postgres://postgres@{}/postgres", self.address))
     }
 
-    /// Makes a standby that has all commits so far, and receives no later one.
+    /// Creates a standby that has all commits so far, but receives no later commits.
     pub fn cut_off_standby(&self) {
         self.run("pg_basebackup --pgdata standby --checkpoint fast --no-sync --no-manifest");
         self.run("touch standby/standby.signal");
@@ -68,7 +68,7 @@ impl Postgres {
     /// Waits until a node that has kept running during the failover can use the new primary.
     pub async fn until_node_reconnects(&self) {
         // Wait until the node's new health check connection is a second old, because for the first
-        // half second, its pool may still hand out connections to the old primary.
+        // half second, the node's pool may still hand out connections to the old primary.
         let select = "select count(*) > 0 from pg_stat_activity
                       where application_name = 'health check' and now() - backend_start > '1 s'";
         let script = format!(r#"psql --no-psqlrc --no-align --tuples-only --command "{select}""#);
@@ -83,8 +83,8 @@ impl Postgres {
         assert!(output.status.success(), "`{script}` failed:\n{errors}\n{}", log());
     }
 
-    /// Runs a shell script in the server's directory, with PostgreSQL's programs in `PATH`. They
-    /// refuse to run as root, so in that case, the script runs as the `postgres` user.
+    /// Runs a shell script in the server's directory, with PostgreSQL's programs in `PATH`. Those
+    /// programs refuse to run as root, so if we are root, the script runs as the `postgres` user.
     fn try_run(&self, script: &str) -> Output {
         let wrapper = r#"PATH=$(ls -d /usr/lib/postgresql/*/bin | sort -V | tail -n 1):$PATH
             if [ "$(id -u)" != 0 ]; then exec sh -ec "$0"; fi

@@ -11,8 +11,8 @@ use tempfile::TempDir;
 use crate::clients::require;
 use crate::program::{Data, Program};
 
-/// A clock that a test sets while a program runs. It uses libfaketime, and changes only the time of
-/// day.
+/// A clock that a test can set while a program runs. It uses libfaketime, and changes only the wall
+/// clock, not the monotonic clock.
 #[derive(Debug)]
 pub struct FakeClock {
     library: PathBuf,
@@ -20,8 +20,8 @@ pub struct FakeClock {
 }
 
 impl FakeClock {
-    /// Creates a clock with an offset, such as `+0`, `-30` for seconds, or `+365d`. Returns `None`
-    /// if libfaketime is missing.
+    /// Creates a clock with an offset from the real time, such as `+0`, `-30` (in seconds), or
+    /// `+365d`. Returns `None` if libfaketime is missing.
     pub fn new(offset: &str) -> Option<Self> {
         let directories = fs::read_dir("/usr/lib").into_iter().flatten().flatten();
         let mut paths = directories.map(|entry| entry.path().join("faketime/libfaketimeMT.so.1"));

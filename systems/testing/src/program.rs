@@ -27,8 +27,8 @@ impl Data {
         let Self { directory, mut options, has_client_limits } = Self::local();
 
         if let Ok(server) = std::env::var("TEST_STORE") {
-            // Name the database after the temporary directory, whose name is unique, but replace
-            // the dot in it.
+            // Name the database after the temporary directory, which has a unique name. Replace the
+            // dot in that name with `test_`.
             let name =
                 directory.path().file_name().unwrap().to_str().unwrap().replace('.', "test_");
             let create = format!("create database \"{name}\"");
@@ -72,7 +72,8 @@ impl Data {
         self
     }
 
-    /// Adds `--objects` with an empty prefix in S3, if the environment names a bucket.
+    /// Adds the `--objects` option with a new, unused key prefix in S3, if `TEST_OBJECTS` names a
+    /// bucket.
     #[must_use]
     pub fn with_objects(mut self) -> Self {
         if let Ok(bucket) = std::env::var("TEST_OBJECTS") {
@@ -228,8 +229,8 @@ impl Drop for Program {
 /// Returns a free address, and a socket that keeps the operating system from giving its port to
 /// anyone else.
 ///
-/// Without it, another test or an outgoing connection could take the port between a kill and a
-/// restart. The socket does not listen, so the program can bind the port, and connections are
+/// Without the socket, another test or an outgoing connection could take the port between a kill
+/// and a restart. The socket does not listen, so the program can bind the port, and connections are
 /// refused while the program is down. Only Linux lets two sockets share an address in this way.
 pub(crate) fn reserve_port() -> (SocketAddr, Option<TcpSocket>) {
     let socket = TcpSocket::new_v4().unwrap();

@@ -10,8 +10,8 @@ pub fn is_optimized() -> bool {
     !cfg!(debug_assertions) || env::var_os("VOUSSOIR_RELEASE").is_some()
 }
 
-/// Returns the path of the program to run. If `VOUSSOIR_RELEASE` names a directory, this is the
-/// program of the same name in that directory, and otherwise it is `path`.
+/// Returns the path of the program to run, which is normally `path`. If `VOUSSOIR_RELEASE` names a
+/// directory, returns the program with the same file name in that directory.
 pub fn executable(path: &str) -> String {
     let Some(directory) = env::var_os("VOUSSOIR_RELEASE") else {
         return path.to_owned();

@@ -2,7 +2,8 @@
 //! response.
 //!
 //! The server gives each route a rate limit and a fair share for each client. A route only has to
-//! declare its cost, where one small query costs 1.
+//! declare its cost, which is the number of rate limit tokens that a request takes. A request that
+//! makes one small query costs 1.
 
 mod page;
 mod playback;
@@ -44,8 +45,8 @@ pub(crate) fn routes(app: &Arc<App>) -> Routes {
         .route("/uploads/{id}", delete(tus::terminate).cost(HEAVY))
         .route_layer(from_fn(tus::check_version));
 
-    // The bandwidth is part of the path, so that it also applies to the relative URLs in a
-    // playlist.
+    // The bandwidth limit `{kbit}` is part of the path, so that it also applies to the relative
+    // URLs in a playlist.
     let for_all_sites = Routes::new()
         .route("/videos/{id}/{attempt}/{file}", get(playback::send).transfer())
         .route("/kbit/{kbit}/videos/{id}/{attempt}/{file}", get(playback::send).transfer())
@@ -99,7 +100,8 @@ impl<S: Send + Sync> FromRequestParts<S> for User {
     }
 }
 
-/// The query parameter for paging. `before` is the last number of the previous page.
+/// The query parameter for paging. `before` is the position or comment number of the last item on
+/// the previous page.
 #[derive(Deserialize)]
 struct Cursor<T> {
     before: Option<T>,

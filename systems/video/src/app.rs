@@ -1,4 +1,4 @@
-//! The parts of a node, which all requests and jobs share.
+//! The components of a node that all its requests and jobs share.
 
 use std::time::Duration;
 

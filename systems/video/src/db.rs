@@ -28,8 +28,8 @@ pub(crate) async fn lock_user(tx: &mut Tx, user: &UserName) -> Result<()> {
     tx.lock(&format!("user:{user}")).await
 }
 
-/// Returns the next value of the counter. Its row stays locked until the commit, so the values
-/// become visible in order.
+/// Increments the counter, and returns the new value. The counter's row stays locked until the
+/// commit, so the values become visible in order.
 async fn next_position(tx: &mut Tx) -> Result<Position> {
     tx.one(sql!("update counter set value = value + 1 returning value")).await
 }

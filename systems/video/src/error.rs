@@ -1,4 +1,5 @@
-//! The errors of requests, which are problem details (RFC 9457), and the failures of jobs.
+//! The error types: requests fail with problem details (RFC 9457), and background jobs fail with a
+//! `Failure`.
 
 use common::problem::invalid;
 use common::{Error, Problem};

@@ -1,4 +1,4 @@
-//! Design 10: each new video is posted to the `feed` service on behalf of its owner.
+//! Each new video is posted to the `feed` service on behalf of its owner.
 
 use std::time::Duration;
 
@@ -64,8 +64,8 @@ impl Feed {
             .send()
             .await?;
 
-        // Give up without failing the video. Retrying would not help, and the video is useful even
-        // without the post.
+        // Give up on the post, but return `Ok`, so that the video is not marked as failed. Retrying
+        // would not help, and the video is useful even without the post.
         if [StatusCode::NOT_FOUND, StatusCode::UNPROCESSABLE_ENTITY].contains(&response.status()) {
             tracing::warn!(%owner, %id, "no post: feed does not know the user or refuses the text");
             return Ok(());

@@ -1,5 +1,5 @@
-//! All code that depends on ffmpeg. It probes an original, and writes all files of a video into a
-//! directory.
+//! All code that depends on ffmpeg. It inspects an uploaded file with ffprobe, and writes all files
+//! of the transcoded video into a directory.
 
 mod filters;
 mod manifests;

@@ -12,8 +12,8 @@ use serde::{Deserialize, Serialize};
 
 const LENGTH: usize = 16;
 
-/// The pattern of this system's object names, which are below [`VideoId::original`] and
-/// [`VideoId::files`].
+/// The pattern of this system's object names, which start with a prefix from [`VideoId::original`]
+/// or [`VideoId::files`].
 pub(crate) const LAYOUT: Layout = Layout {
     system: "video",
     is_own: |parts| match parts {
@@ -78,18 +78,18 @@ impl VideoId {
         Self(random_name())
     }
 
-    /// Returns the prefix of the object names for the original's parts.
+    /// Returns the prefix of the objects that hold the parts of the uploaded file.
     pub(crate) fn original(&self) -> String {
         format!("uploads/{self}")
     }
 
-    /// Returns the prefix of the object names for the files of all attempts.
+    /// Returns the prefix of the objects that any attempt to publish this video has written.
     pub(crate) fn attempts(&self) -> String {
         format!("videos/{self}")
     }
 
-    /// Returns the prefix of the object names for one attempt's files, which is also their path in
-    /// a URL.
+    /// Returns the prefix of the objects that one attempt has written. The same prefix is their
+    /// path in a URL.
     pub(crate) fn files(&self, attempt: &AttemptId) -> String {
         format!("{}/{attempt}", self.attempts())
     }

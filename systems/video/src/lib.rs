@@ -24,7 +24,7 @@
 
 #![forbid(unsafe_code)]
 
-// The design.
+// The main ideas of the design, which the list above describes.
 mod cleanup;
 mod edge;
 mod feed;
@@ -37,12 +37,12 @@ mod search;
 mod throttle;
 mod upload;
 
-// The data.
+// The data types, and the sample video.
 mod ids;
 mod media;
 mod sample;
 
-// The parts that every system has.
+// The supporting code: routes, shared state, SQL, errors, and options.
 mod api;
 mod app;
 mod db;

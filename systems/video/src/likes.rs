@@ -1,5 +1,5 @@
-//! Design 9: many likes share one update of their video's row (write-behind), so that they do not
-//! queue up for its lock.
+//! A video's like count is updated once for many likes (write-behind), so that the likes do not all
+//! wait for the lock on the video's row.
 //!
 //! The like itself is stored immediately. The queue only holds the ids of videos, so a crash loses
 //! nothing.
@@ -16,10 +16,11 @@ use crate::ids::VideoId;
 /// The maximum number of videos in the queue.
 const CAPACITY: u32 = 65_536;
 
-/// The videos whose sum of likes is stale.
+/// The queue of videos whose like count needs to be updated.
 pub(crate) type LikeCounts = WriteBehind<VideoId, ()>;
 
-/// Creates the queue, with the videos that were in it when a node stopped.
+/// Creates the queue, and fills it with the videos that have uncounted likes, for example because a
+/// node has crashed.
 pub(crate) async fn counts(db: &Db) -> Result<LikeCounts, Error> {
     // Flush once per second. The counts still look live, and a node writes even a popular video's
     // row only that often.

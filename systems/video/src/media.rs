@@ -13,12 +13,12 @@ pub(crate) const PLAIN: &str = "plain.mp4";
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Media {
-    /// The duration of the longest stream of the original.
+    /// The duration of the longest stream in the uploaded file.
     pub(crate) seconds: f64,
     /// The renditions, with the smallest first.
     pub(crate) renditions: Vec<Rendition>,
-    /// The language of each track, such as `eng`, or `und` if it is unknown. The default track
-    /// comes first.
+    /// The language of each audio track, such as `eng`, or `und` if it is unknown. The default
+    /// track comes first.
     pub(crate) audio: Vec<String>,
     pub(crate) subtitles: Vec<String>,
     pub(crate) thumbnails: usize,
@@ -34,7 +34,7 @@ pub(crate) struct Rendition {
 }
 
 impl Media {
-    /// Returns the files that players need for the first seconds.
+    /// Returns the names of the files that a player needs to play the first seconds of the video.
     pub(crate) fn first_files(&self) -> impl Iterator<Item = String> {
         let streams = 0..self.renditions.len() + self.audio.len().min(1);
         let starts = streams.flat_map(|at| [playlist(at), segment(at, 0), segment(at, 1)]);
@@ -61,8 +61,7 @@ pub(crate) fn thumbnail(number: impl Display) -> String {
     format!("thumbnail-{number}.jpg")
 }
 
-/// Returns the content type of a file, or `None` if the name is not valid for one of a video's
-/// files.
+/// Returns the content type of a file, or `None` if `file` is not a valid name for a video's file.
 pub(crate) fn content_type(file: &str) -> Option<&'static str> {
     let (name, extension) = file.split_once('.')?;
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_".contains(&byte);

@@ -12,7 +12,7 @@ use voussoir::ratelimit::Limit;
 #[derive(Clone, Debug, clap::Parser)]
 #[command(version)]
 pub struct Options {
-    /// The options of all systems.
+    /// The options that all systems have in common.
     #[command(flatten)]
     pub service: common::Options,
     /// The options for accounts.
@@ -49,7 +49,7 @@ pub struct Options {
     #[arg(long, value_name = "SIZE", default_value = "4GB", value_parser = size)]
     pub memory_limit: u64,
     /// Number of attempts to process a video before it counts as failed and its steps are undone.
-    /// The default covers half an hour
+    /// The default of 10 keeps retrying for half an hour
     #[arg(long, value_name = "NUMBER", default_value_t = 10)]
     #[arg(value_parser = value_parser!(u32).range(1..))]
     pub attempts: u32,

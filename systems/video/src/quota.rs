@@ -1,5 +1,4 @@
-//! Design 8: a user's storage usage is the total size of the videos that the user can see and
-//! delete.
+//! A user's storage usage is the total size of the videos that the user can see and delete.
 //!
 //! At first, a video counts with the announced length of its upload. Once it is published, it
 //! counts with the size of its renditions. A file that cannot be processed does not count. There is
@@ -23,8 +22,8 @@ impl Quota {
         Self { limit: limit.min(1 << 61) }
     }
 
-    /// Returns how many bytes of the owner's quota are available for this video. It locks the
-    /// owner, so that the other videos cannot grow until the transaction ends.
+    /// Returns how many bytes of the owner's quota are available for this video. Locks the owner,
+    /// so that the owner's other videos cannot grow until the transaction ends.
     pub(crate) async fn available(
         self,
         tx: &mut Tx,

@@ -1,5 +1,4 @@
-//! Design 3: a worker turns an original into a published video, in steps that `cleanup` can undo (a
-//! saga).
+//! A worker turns an original into a published video, in steps that `cleanup` can undo (a saga).
 //!
 //! The first steps work in a local directory on one node. After a crash, the next worker therefore
 //! starts over with a new attempt, unless the video is already published. The original is kept
@@ -67,8 +66,8 @@ impl<'a> Saga<'a> {
         self.step(Step::Probe, ffmpeg::probe(scratch.path(), self.app.options.memory_limit)).await
     }
 
-    /// Runs the remaining steps. They may run hours after the probe and on another node, so they
-    /// fetch the original again.
+    /// Runs the steps after the probe. They may run hours later and on another node, so they fetch
+    /// the original again.
     pub(crate) async fn publish(&self, source: &Source) -> Result<()> {
         if !self.video.is_ready() {
             let scratch = self.step(Step::Fetch, self.fetch()).await?;
@@ -82,7 +81,7 @@ impl<'a> Saga<'a> {
         self.step(Step::Announce, self.announce()).await
     }
 
-    /// Runs a step, and stores its progress every second. Cancels it if the video is deleted.
+    /// Runs a step, and stores its progress every second. Cancels the step if the video is deleted.
     async fn step<T>(&self, step: Step, work: impl Future<Output = Result<T>>) -> Result<T> {
         let report = async {
             loop {
@@ -126,13 +125,13 @@ impl<'a> Saga<'a> {
         self.percent.send_replace((100 * done / all) as u16);
     }
 
-    /// Concatenates the parts of the original in a new directory.
+    /// Joins the uploaded parts of the original into one file, in a new scratch directory.
     async fn fetch(&self) -> Result<Scratch> {
         let App { db, objects, options, .. } = self.app;
 
         // Delete the files of earlier attempts, so that they do not fill the disk. Skip this on a
-        // copy of the database, because only the database that owns the objects is allowed to
-        // delete them.
+        // copy of the database, because only the database that owns the object storage may delete
+        // from it.
         if objects.is_owned() {
             cleanup::delete_abandoned_attempts(self.app, &self.video.id).await?;
         }
@@ -159,8 +158,8 @@ impl<'a> Saga<'a> {
     }
 
     /// Transcodes the video, and also returns the size of the output. A tiny file can become huge,
-    /// so the size is checked every second, and ffmpeg is stopped if it exceeds what is left of the
-    /// owner's quota.
+    /// so the output's size is checked every second, and ffmpeg is stopped if the output exceeds
+    /// what is left of the owner's quota.
     async fn transcode(&self, scratch: &Scratch, source: &Source) -> Result<(Media, u64)> {
         let App { db, quota, options, .. } = self.app;
         let mut tx = db.begin().await?;
@@ -230,7 +229,8 @@ impl<'a> Saga<'a> {
         if size > available { Err(over_quota(available)) } else { Ok(()) }
     }
 
-    /// Warms this node's cache, and posts to the feed.
+    /// Preloads the video into this node's cache, and announces it in the `feed` system, if one is
+    /// configured.
     async fn announce(&self) -> Result<()> {
         let App { db, edge, feed, .. } = self.app;
         let video = db::videos::find(db, &self.video.id).await?.ok_or_else(replaced)?;

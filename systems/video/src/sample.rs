@@ -13,8 +13,8 @@ use crate::ids::{AttemptId, UserName, VideoId};
 static FILES: Dir<'_> = include_dir!("$CARGO_MANIFEST_DIR/sample/clip");
 const MEDIA: &str = include_str!("../sample/media.json");
 
-/// Adds the clip if no video has ever been published in this database. The clip itself counts, so
-/// it does not come back after its owner deletes it.
+/// Adds the sample clip if no video has ever been published in this database. The clip counts as a
+/// published video, so it does not come back after its owner deletes it.
 pub(crate) async fn add(db: &Db, objects: &Objects) -> Result<(), Error> {
     if !db::videos::is_unused(db).await? {
         return Ok(());

@@ -1,8 +1,9 @@
-//! Design 2: users share the workers by the estimated cost of their videos, and short videos never
-//! wait for long ones.
+//! Users share the workers by the estimated cost of their videos, and videos that are quick to
+//! transcode do not wait behind slow ones.
 //!
-//! The size of a file says nothing about its cost: three frames in 2 kB can last four hours. So
-//! each video passes through two queues:
+//! The size of a file says nothing about the cost of transcoding it: three frames in 2 kB can last
+//! four hours. So each video first passes through the probe queue, and then through the express
+//! queue or the bulk queue:
 //!
 //! | Queue | Work | Workers of a node |
 //! |---|---|---|
@@ -10,14 +11,14 @@
 //! | express | transcodes a cheap video, or a short clip | `--express-workers` |
 //! | bulk | transcodes any other video | `--workers` |
 //!
-//! A job is charged with that estimate, and the job queue gives users equal shares of the total
-//! cost (fair queueing). That alone would leave a clip waiting for hours, because a running job is
-//! never preempted (head-of-line blocking). So short videos have workers of their own, and a user
-//! gets only one worker of each queue.
+//! The video's owner is charged the estimated CPU seconds, and the job queue gives users equal
+//! shares of the total cost (fair queueing). That alone would leave a clip waiting for hours,
+//! because a running job is never preempted (head-of-line blocking). So short videos have workers
+//! of their own, and a user gets only one worker of each queue.
 //!
-//! The estimate can be wrong, for example if the frames grow after the first one, so each job has a
-//! time budget. A job that overruns it starts again in the bulk queue, and is charged the most that
-//! a video can take.
+//! The estimate can be wrong, for example if later frames are larger than the first one, so each
+//! job has a time budget. A job that overruns its budget starts again in the bulk queue, and its
+//! owner is charged at least the full `--time-limit`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -38,26 +39,27 @@ use crate::{cleanup, db};
 /// The maximum cost, in CPU seconds, at which a video of any duration goes into the express queue.
 const MAX_EXPRESS_COST: u32 = 120;
 
-/// A short clip goes into the express queue even at a higher cost, because its user expects it
-/// soon. A minute from a phone in 4K with HDR costs about [`MAX_CLIP_COST`].
+/// A video of up to this many seconds is a clip. Users expect a clip soon, so it goes into the
+/// express queue at a cost of up to [`MAX_CLIP_COST`] CPU seconds, which is about the cost of a
+/// minute from a phone in 4K with HDR.
 const MAX_CLIP_SECONDS: f64 = 120.0;
 const MAX_CLIP_COST: u32 = 1200;
 
-/// A bulk job may take this many seconds for each CPU second of its estimate, since machines can be
-/// slow or busy.
+/// A bulk job may run for this many seconds per estimated CPU second, since machines can be slow or
+/// busy.
 const BULK_TOLERANCE: u32 = 8;
 
 /// An express job's time budget is `--time-limit` divided by this number. With the default limit,
 /// that gives 15 minutes.
 const EXPRESS_TIME_DIVISOR: u32 = 16;
 
-/// The time allowed for all steps except ffmpeg.
+/// The time that a job gets on top of `--time-limit`, for all steps except running ffmpeg.
 const TRANSFER_TIME: Duration = Duration::from_secs(3600);
 
 const EXPRESS: &str = "express";
 const BULK: &str = "bulk";
 
-/// The job that examines an original.
+/// The job that examines an uploaded video, and estimates the cost of transcoding it.
 #[derive(Serialize, Deserialize)]
 struct Probe(VideoId);
 
@@ -69,7 +71,7 @@ impl Job for Probe {
     }
 }
 
-/// The job that turns an examined original into a published video.
+/// The job that transcodes and publishes a video after its `Probe` job has run.
 #[derive(Serialize, Deserialize)]
 struct Transcode {
     video: VideoId,
@@ -85,7 +87,7 @@ impl Transcode {
         if self.source.cost() <= max_cost && !self.has_overrun { EXPRESS } else { BULK }
     }
 
-    /// Returns the CPU seconds with which the owner is charged.
+    /// Returns the CPU seconds that the video's owner is charged for this job.
     fn cost(&self, time_limit: Duration) -> u32 {
         let longest = time_limit.as_secs().try_into().unwrap_or(u32::MAX);
         if self.has_overrun { self.source.cost().max(longest) } else { self.source.cost() }
@@ -97,8 +99,8 @@ impl Transcode {
             return time_limit / EXPRESS_TIME_DIVISOR;
         }
 
-        // A budget at or above the time limit is pointless. The video fails at that limit anyway,
-        // so restarting it would be wasted work.
+        // If the budget would reach the time limit, set no budget. The video fails at that limit
+        // anyway, so restarting the job would be wasted work.
         let budget = Duration::from_secs(self.cost(time_limit).into()) * BULK_TOLERANCE;
         if budget < time_limit { budget } else { Duration::MAX }
     }
@@ -112,8 +114,8 @@ impl Job for Transcode {
     }
 }
 
-/// Enqueues the probe job for a video, if the video is in the state `from` and still has its
-/// original. Returns whether it did.
+/// Enqueues the probe job for a video, if the video is in the state `from` and its uploaded file
+/// still exists. Returns whether the job was enqueued.
 pub(crate) async fn submit(
     tx: &mut Tx,
     video: &VideoId,
@@ -182,8 +184,8 @@ async fn probe(app: Arc<App>, Probe(id): Probe, attempt: Attempt) -> Result<(), 
 async fn transcode(app: Arc<App>, job: Transcode, attempt: Attempt) -> Result<(), JobError> {
     let id = job.video.clone();
     let Some(saga) = Saga::resume(&app, &id).await? else {
-        // There is nothing to transcode, but schedule a sweep, because an earlier attempt may have
-        // stored files after the video was deleted.
+        // There is nothing to transcode, but schedule `cleanup::sweep` to delete leftover files,
+        // because an earlier attempt may have stored some after the video was deleted.
         let mut tx = app.db.begin().await?;
         cleanup::schedule_sweeps(&mut tx, &id).await?;
         return Ok(tx.commit().await?);
@@ -261,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn no_job_holds_a_bulk_worker_for_much_longer_than_it_was_charged() {
+    fn a_bulk_job_can_run_for_at_most_eight_times_the_cpu_seconds_charged() {
         for seconds in [1, 200, 600, 14_400] {
             for has_overrun in [false, true] {
                 let job =

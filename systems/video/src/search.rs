@@ -1,4 +1,4 @@
-//! Design 5: each node follows the published videos, and keeps their titles in an in-memory index.
+//! Each node polls the database for published videos, and keeps their titles in an in-memory index.
 //!
 //! Each publication and each change in a video's likes gets a position from a counter, so a node
 //! only has to read the changes after the last position that it has seen.
@@ -38,8 +38,8 @@ impl Search {
         Ok(Self { db: db.clone(), titles: Suggester::new(titles) })
     }
 
-    /// Returns the most liked videos whose titles contain all words. The last word may be
-    /// incomplete.
+    /// Returns the most liked videos whose titles contain every word in `words`. The last word may
+    /// be incomplete.
     pub(crate) async fn find(&self, words: &str) -> Result<Vec<Video>, DbError> {
         let titles: Vec<_> =
             self.titles.reader().search(words).take(2 * PAGE).map(|hit| hit.display()).collect();
@@ -63,8 +63,8 @@ impl Search {
         Ok(found)
     }
 
-    /// Keeps the index up to date, and lets the edge prefetch the most popular videos after each
-    /// change. Never returns.
+    /// Keeps the index up to date. Whenever there were changes, also preloads the most popular
+    /// videos into the `Edge` cache. Never returns.
     pub(crate) async fn follow(self, edge: Edge) {
         let mut seen = Position(0);
         loop {
@@ -79,8 +79,8 @@ impl Search {
         let before = *seen;
         while let changes @ [_, ..] = &db::videos::changes(&self.db, *seen).await?[..] {
             for change in changes {
-                // Skip a title that the index rejects, so that it does not hold up the others.
-                // Folding can make a title too long.
+                // Skip a title that the index rejects, so that it does not hold up the others. For
+                // example, a title can become too long when the index normalizes it (`Fold::ALL`).
                 _ = self.titles.upsert(&change.title, change.likes);
                 *seen = change.changed;
             }

@@ -1,4 +1,4 @@
-//! Design 7: bandwidth throttling for each viewer. A viewer is a network address.
+//! Bandwidth throttling for each viewer. A viewer is a network address.
 //!
 //! The limit is a token bucket whose tokens are bytes. All downloads of a viewer share it, and the
 //! server limits how many downloads there can be.
@@ -12,7 +12,7 @@ use crate::error::Result;
 pub(crate) const CHOICES: [u32; 5] = [80, 300, 1000, 3000, 10_000];
 
 pub(crate) struct Throttle {
-    /// The limit of `--bandwidth`.
+    /// The limit that `--bandwidth` sets for every viewer, if any.
     default: Option<Bandwidth>,
     choices: [Bandwidth; CHOICES.len()],
 }
@@ -23,8 +23,8 @@ impl Throttle {
         Self { default, choices: CHOICES.map(Bandwidth::new) }
     }
 
-    /// Returns the limits of a download. A chosen bandwidth applies in addition to that of the
-    /// node.
+    /// Returns the limits for a download. If the viewer has `chosen` a bandwidth, it applies in
+    /// addition to the node's `--bandwidth`.
     pub(crate) fn limits(&self, viewer: &str, chosen: Option<u32>) -> Result<ViewerLimits> {
         let mut limits = Vec::new();
         if let Some(kbit) = chosen {
@@ -45,12 +45,12 @@ pub(crate) struct ViewerLimits {
 }
 
 impl ViewerLimits {
-    /// Waits until some of the `wanted` bytes may be sent, and returns their number.
+    /// Waits until the limits allow more bytes to be sent, and returns how many (at most `wanted`).
     pub(crate) async fn allow(&self, wanted: usize) -> usize {
         let piece = self.limits.iter().map(|limit| limit.piece).fold(wanted, usize::min);
         for limit in &self.limits {
-            // Ignore the result. Only a piece that is larger than the burst could be denied, and
-            // pieces are at most half of it.
+            // Ignore the result. The limiter only fails if `piece` exceeds the burst, and `piece`
+            // is at most half of the burst.
             _ = limit.bytes.until_ready_n(&self.viewer, piece as u32).await;
         }
         piece

@@ -1,4 +1,5 @@
-//! Design 1: the original is stored in parts, so that any node can resume after the last one.
+//! An uploaded video is stored in parts, so that any node can resume the upload after the last
+//! stored part.
 //!
 //! Each part is stored as an object, and then recorded in a row. A part ends when it is full, or
 //! two seconds after its first byte. The time limit matters on unreliable connections. A phone that
@@ -27,9 +28,9 @@ use crate::{db, scheduling};
 /// The size of a full part.
 const PART: usize = 4 << 20;
 
-/// How long a part collects bytes before it is stored. In an upload of many hours, the time grows
-/// up to [`MAX_LINGER`], because the upload would otherwise run out of parts. It always stays below
-/// [`MAX_WAIT`].
+/// How long a part collects bytes before it is stored. In an upload that lasts many hours, this
+/// time grows up to [`MAX_LINGER`], because the upload would otherwise reach its limit on the
+/// number of parts. `MAX_LINGER` is shorter than [`MAX_WAIT`].
 const LINGER: Duration = Duration::from_secs(2);
 const MAX_LINGER: Duration = Duration::from_secs(8);
 
@@ -40,8 +41,8 @@ const MAX_PARTS: u64 = 100_000;
 /// The number of bytes that the slowest acceptable connection sends within [`LINGER`].
 const SMALL_PART: u64 = 2048;
 
-/// The maximum number of parts in a node's memory. They add up to 256 MiB, and it takes 16 users to
-/// use them all.
+/// The maximum number of parts in a node's memory, which comes to 256 MiB. With
+/// `MAX_BUFFERS_PER_USER`, it takes 16 users to reach this limit.
 const MAX_BUFFERS: u32 = 64;
 const MAX_BUFFERS_PER_USER: u32 = 4;
 
@@ -52,19 +53,19 @@ const MAX_WAIT: Duration = Duration::from_secs(10);
 /// The maximum number of videos that a user can have uploading, waiting, or being processed.
 const MAX_PENDING: u32 = 20;
 
-/// The number of rejected videos that are kept for each user, so that the user can see the reasons.
-/// They use no quota, so nothing else limits them.
+/// The number of rejected videos that are kept for each user, so that the user can see why they
+/// were rejected. Rejected videos use no quota, so nothing else limits their number.
 const MAX_REJECTED: u32 = 100;
 
 pub(crate) struct Uploads {
     db: Db,
     objects: Objects,
     quota: Quota,
-    /// Limits the parts in memory. A request holds a permit only while it fills or stores a part,
-    /// so a silent connection holds none.
+    /// Limits the number of parts in memory. A request holds a permit only while it fills or stores
+    /// a part, so an idle connection holds no permit.
     buffers: Bulkhead,
-    /// Lets only one request at a time write to an upload. Its permit is also held for one part at
-    /// a time.
+    /// Lets only one request at a time write to an upload. As with `buffers`, a request holds the
+    /// permit only while it fills or stores one part.
     turns: Bulkhead,
 }
 
@@ -101,7 +102,7 @@ impl Uploads {
         Ok(tx.commit().await?)
     }
 
-    /// Submits the original of a failed video again.
+    /// Queues a failed video for processing again, using the file that was already uploaded.
     pub(crate) async fn retry(&self, video: &VideoId, owner: &UserName) -> Result<()> {
         let mut tx = self.db.begin().await?;
         db::lock_user(&mut tx, owner).await?;
@@ -119,8 +120,8 @@ impl Uploads {
         db::uploads::find(&self.db, video, owner).await?.ok_or_else(|| unknown("upload"))
     }
 
-    /// Like [`find`](Self::find), but first waits until the part that this node is receiving has
-    /// been stored.
+    /// Like [`find`](Self::find), but if this node is receiving a part of the upload, first waits
+    /// up to `MAX_WAIT` for that part to be stored.
     pub(crate) async fn find_settled(&self, video: &VideoId, owner: &UserName) -> Result<Upload> {
         // Check the owner first, so that other users cannot queue for this upload's permit.
         self.find(video, owner).await?;
@@ -149,7 +150,8 @@ impl Uploads {
         Ok(())
     }
 
-    /// Stores a part. The transaction of the last one also adds the first job of the video.
+    /// Stores a part. For the last part of an upload, the same transaction also queues the video's
+    /// first processing job.
     async fn store(&self, upload: &mut Upload, part: Bytes) -> Result<()> {
         let start = upload.received;
         let end = start + part.len() as u64;
@@ -165,7 +167,7 @@ impl Uploads {
         let mut tx = self.db.begin().await?;
         if !db::uploads::append(&mut tx, &upload.video, &object, start, end).await? {
             drop(tx);
-            // Ignore errors, because the video's sweep deletes the object later.
+            // Ignore errors, because `cleanup::sweep` deletes leftover objects later.
             _ = self.objects.delete(&object).await;
             return Err(conflict("Another request has continued or deleted this upload."));
         }
@@ -192,8 +194,9 @@ pub(crate) fn check_length(upload: &Upload, bytes: u64) -> Result<()> {
     Ok(())
 }
 
-/// Returns the number of parts after which an upload accepts only full parts. The limit is needed
-/// because each part takes a row and a disk block, but the quota counts only its bytes.
+/// Returns the number of parts after which an upload accepts only full-size parts. The limit is
+/// needed because even a tiny part takes a database row and a disk block, which the user's quota
+/// does not count.
 fn max_parts(length: u64) -> u64 {
     (MIN_PARTS + length / SMALL_PART).min(MAX_PARTS)
 }
@@ -209,12 +212,12 @@ async fn check_pending(tx: &mut Tx, owner: &UserName) -> Result<()> {
     Ok(())
 }
 
-/// Returns a 423 error, after which tus clients retry.
+/// Returns a 423 (Locked) error, which tells clients of the tus upload protocol to retry.
 fn locked() -> Problem {
     Problem::new(StatusCode::LOCKED, "video:locked", "Another request is writing to this upload.")
 }
 
-/// Splits a body into parts. An error ends the body.
+/// Splits a request body into parts. A read error is treated as the end of the body.
 struct Parts {
     /// The rest of the body, or `None` once it has ended.
     chunks: Option<BodyDataStream>,

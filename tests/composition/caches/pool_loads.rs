@@ -29,11 +29,11 @@ fn without_a_background_timeout_hanging_loads_exhaust_the_pool() {
 }
 
 #[test]
-fn stale_keys_do_not_keep_a_busy_pool_overloaded() {
+fn reloading_stale_keys_does_not_keep_a_busy_connection_pool_overloaded() {
     for seed in seeds() {
         let scene = Scene::busy(seed, Fault::LockedTable);
-        // Allow twice the time with refresh-ahead. Callers do not join a running refresh, so a key
-        // that expires during one has two queries in the queue.
+        // With refresh-ahead, allow twice as long for the recovery. Callers do not join a running
+        // refresh, so a key that expires during its refresh has two queries in the queue.
         let queries_per_key = if scene.refresh_ahead.is_zero() { 1 } else { 2 };
         let bar = queries_per_key * scene.background_timeout + 5 * SECOND;
 
@@ -43,7 +43,7 @@ fn stale_keys_do_not_keep_a_busy_pool_overloaded() {
 }
 
 #[test]
-fn a_shard_that_hangs_does_not_keep_other_keys_stale() {
+fn a_hanging_database_shard_does_not_keep_the_keys_of_other_shards_stale() {
     for seed in seeds().step_by(3) {
         let scene = Scene::busy(seed, Fault::HungShard);
         let stale_time = scene.play().longest_stale_time;
@@ -52,20 +52,20 @@ fn a_shard_that_hangs_does_not_keep_other_keys_stale() {
 }
 
 #[test]
-fn a_bulkhead_that_all_shards_share_can_keep_other_keys_stale() {
+fn with_a_shared_bulkhead_a_hanging_shard_can_keep_the_keys_of_other_shards_stale() {
     let scene = |seed| Scene { has_bulkhead: true, ..Scene::busy(seed, Fault::HungShard) };
     assert!((90..120).map(scene).any(|scene| scene.play().longest_stale_time >= scene.hang_time()));
 }
 
 #[test]
-fn with_the_bulkhead_of_the_guide_plain_loads_do_not_keep_a_pool_overloaded() {
+fn with_the_guides_bulkhead_loads_without_stale_reads_do_not_keep_a_pool_overloaded() {
     seeds()
         .map(|seed| Scene { has_bulkhead: true, ..Scene::plain(seed) })
         .for_each(assert_recovery);
 }
 
 #[test]
-fn without_a_bulkhead_plain_loads_with_a_timeout_can_keep_a_pool_overloaded() {
+fn without_a_bulkhead_or_stale_reads_loads_that_time_out_can_keep_a_pool_overloaded() {
     assert!((90..120).map(Scene::plain).any(stays_overloaded));
 }
 
@@ -108,8 +108,8 @@ struct Scene {
 
 struct Report {
     recovery: Duration,
-    /// The longest time for which one stale value was served, not counting the keys on the shard
-    /// that can hang.
+    /// The longest time for which one stale value was served. Keys on the database shard that hangs
+    /// in `Fault::HungShard` do not count.
     longest_stale_time: Duration,
 }
 
@@ -141,8 +141,8 @@ impl Scene {
         }
     }
 
-    /// Generates a scene in which reloads keep the pool up to half busy. Without the cache, the
-    /// pool could not serve all reads.
+    /// Generates a scene in which reloading the cache's keys uses up to half of the pool's
+    /// capacity. Without the cache, the pool could not serve all reads.
     fn busy(seed: u64, fault: Fault) -> Self {
         const MAX_QUERIES_PER_SECOND: u32 = 10;
         let random = &mut Random::seeded(Random::seeded(seed).next_u64());
@@ -193,7 +193,7 @@ impl Scene {
     #[tokio::main(flavor = "current_thread", start_paused = true)]
     async fn play(self) -> Report {
         Random::seed_thread(self.seed);
-        // Use one shard, so that the seed alone decides which reads trigger a refresh.
+        // Give the cache one shard, so that the seed alone decides which reads trigger a refresh.
         let cache = Cache::<u32, LoadTime>::builder(10_000)
             .max_shards(1)
             .ttl(self.ttl)
@@ -257,8 +257,8 @@ impl Scene {
     }
 }
 
-/// The cached value is the time of its load, so that the values from different loads of a key
-/// differ.
+/// A cached value, which is simply the time at which it was loaded. Two loads of the same key thus
+/// give different values.
 type LoadTime = Instant;
 
 #[derive(Default)]

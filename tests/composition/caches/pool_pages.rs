@@ -1,5 +1,5 @@
-//! The first example in the documentation of `CacheLayer`, with a handler whose connection pool is
-//! normally one third busy.
+//! Tests the first example in the documentation of `CacheLayer`. The handler uses a connection pool
+//! that is normally busy a third of the time.
 
 use std::time::Duration;
 
@@ -31,7 +31,7 @@ const DATABASE: Database = Database {
 };
 
 #[test]
-fn with_a_bulkhead_behind_the_cache_the_overload_ends_with_the_fault() {
+fn with_a_bulkhead_behind_the_cache_the_overload_ends_when_the_fault_ends() {
     for stale_if_error in [Duration::ZERO, 600 * SECOND] {
         let recovery = time_to_recover(stale_if_error, Some(bulkhead()));
         assert!(recovery <= 3 * SECOND, "{recovery:?} with {stale_if_error:?}");
@@ -47,7 +47,7 @@ fn without_a_bulkhead_the_overload_outlasts_the_fault() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_bulkhead_rejects_none_of_2000_requests_for_an_expired_page() {
+async fn the_bulkhead_rejects_none_of_2000_requests_for_an_expired_cached_response() {
     let app = app(
         Pool::new(Database { fault: Fault::None, ..DATABASE }),
         Duration::ZERO,

@@ -1,5 +1,5 @@
-//! The two services under test, one with `Cache` and one with `CacheLayer`. Like the baseline, each
-//! has a timeout and does not retry.
+//! The two services under test, one with `Cache` and one with `CacheLayer`. Like the simulator's
+//! baseline client, each has a timeout and does not retry.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -17,7 +17,8 @@ use voussoir_sim::{Call, CallKind, Cluster, ServerError};
 
 use super::workload::{Mode, Workload};
 
-/// How long stale values stay usable. Many faults last longer.
+/// How long stale values stay usable in `Mode::StaleIfError`. Many of the simulated faults last
+/// longer than this.
 const STALE_TIME: Duration = Duration::from_secs(30);
 
 pub(super) fn cache(workload: Workload, database: Cluster) -> impl AsyncFn(Call) -> bool {
@@ -85,7 +86,8 @@ pub(super) fn layer(workload: Workload, database: Cluster) -> impl AsyncFn(Call)
     })
 }
 
-/// Wraps a service in a timeout, and adds the extra calls of the workload's impatient callers.
+/// Wraps a service in a timeout. Before some calls, which the workload picks, it also makes an
+/// extra call for the same key that gives up after `workload.impatience`.
 fn with_callers(
     workload: Workload,
     time: Duration,

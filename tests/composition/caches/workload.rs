@@ -13,8 +13,8 @@ pub(super) struct Workload {
     hot_keys: u32,
     /// The share of the calls that ask for a key that no other call uses.
     cold_share: f64,
-    /// The share of the reads of the most popular key that are directly preceded by an impatient
-    /// caller, who cancels early.
+    /// Among the reads of the most popular key, the share that directly follow an impatient caller.
+    /// An impatient caller asks for the same key and cancels early.
     impatient_share: f64,
     pub(super) impatience: Duration,
     pub(super) ttl: Duration,
@@ -40,14 +40,14 @@ impl Workload {
         } else if random.fraction() < self.cold_share {
             u64::from(self.hot_keys) + call.key()
         } else {
-            // Choose a hot key by Zipf's law, under which each order of magnitude is equally
-            // likely.
+            // Choose a hot key by Zipf's law, so that keys 1 to 10 are about as likely as keys 10
+            // to 100.
             whole(log_uniform(&mut random, 1.0, f64::from(self.hot_keys + 1))) as u64 - 1
         }
     }
 
     /// Returns whether an impatient caller asks for the same key just before this call. The
-    /// baseline does not get these extra calls.
+    /// simulator's baseline run, which the cache is compared with, does not get these extra calls.
     pub(super) fn follows_impatient_caller(&self, call: Call) -> bool {
         let mut random = Random::seeded(self.random(call).next_u64());
         call.kind() == CallKind::Get
@@ -82,8 +82,8 @@ pub(super) fn draw(seed: u64) -> (Workload, Scenario) {
         has_deadline: one_of(random, &[true, true, false]),
     };
 
-    // In half of the seeds, size the database for the cache misses only, though never for less than
-    // an eighth of the calls.
+    // In half of the scenarios, give the database only enough capacity for the cache misses, but at
+    // least enough for an eighth of all calls.
     let write_share = if calls_per_write == 0 { 0.0 } else { 1.0 / calls_per_write as f64 };
     let expiries = f64::from(workload.hot_keys) / workload.ttl.as_secs_f64();
     let misses = rate * (workload.cold_share + 2.0 * write_share) + expiries;

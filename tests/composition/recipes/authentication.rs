@@ -1,4 +1,5 @@
-//! The advice to authenticate in a separate layer, as in the guide's rate limiter design.
+//! Tests the advice from the guide's rate limiter design: authenticate in a separate layer, instead
+//! of in the rate limit's key function.
 
 use std::net::Ipv4Addr;
 
@@ -62,7 +63,7 @@ async fn status(app: &Router, key: &str) -> StatusCode {
 }
 
 #[tokio::test]
-async fn with_a_separate_layer_editing_the_limit_cannot_disable_authentication() {
+async fn editing_a_rate_limit_cannot_disable_a_separate_authentication_layer() {
     for (edit, limits) in edited_limits() {
         let app = with_authentication_layer(limits);
 
@@ -72,7 +73,7 @@ async fn with_a_separate_layer_editing_the_limit_cannot_disable_authentication()
 }
 
 #[tokio::test]
-async fn editing_the_limit_disables_authentication_that_is_in_the_key_function() {
+async fn editing_a_rate_limit_disables_authentication_if_the_key_function_authenticates() {
     let checks_keys = RateLimitLayer::by_key(limiter(), |request| {
         (request.headers.get("authorization")? == "Bearer key-1").then_some("ada".into())
     });

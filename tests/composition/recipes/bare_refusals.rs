@@ -1,5 +1,5 @@
-//! The advice for a batch job whose API refuses calls without saying how long to wait.
-//! `benches/quota` runs the same classifier against nginx.
+//! Tests the guide's advice for a batch job that calls an API which refuses calls without saying
+//! how long to wait. `benches/quota` runs the same error classifier, `OneQuota`, against nginx.
 
 #[path = "../../../benches/quota/src/one_quota.rs"]
 mod one_quota;
@@ -65,8 +65,8 @@ fn the_guide_shows_the_tested_classifier() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_bare_429_fails_calls_unless_the_batch_supplies_a_wait_or_states_the_quota() -> TestResult
-{
+async fn a_429_without_retry_after_fails_calls_unless_a_wait_or_a_rate_limit_is_configured()
+-> TestResult {
     let status = StatusCode::TOO_MANY_REQUESTS;
     let batch = Policy::batch(120 * SECOND);
     let below_quota = batch.clone().rate_limit(TokenBucket::per_minute(55));
@@ -78,7 +78,7 @@ async fn a_bare_429_fails_calls_unless_the_batch_supplies_a_wait_or_states_the_q
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_bare_503_fails_calls_unless_the_classifier_has_that_status() -> TestResult {
+async fn a_503_without_retry_after_fails_calls_unless_the_classifier_handles_503() -> TestResult {
     let status = StatusCode::SERVICE_UNAVAILABLE;
     let policy = Policy::batch(120 * SECOND).build()?;
     let layer = PolicyLayer::new(policy).classify(OneQuota { status, wait: SECOND });

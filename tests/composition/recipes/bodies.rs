@@ -27,8 +27,8 @@ struct Estimate(u32);
 #[derive(Clone, Hash)]
 struct Tenant;
 
-/// Reads an endless event stream. Returns after how many seconds that fails, or `None` if it still
-/// runs after 20 minutes.
+/// Reads an endless stream that sends an event every `gap` seconds. Returns the number of seconds
+/// until reading fails, or `None` if it has not failed after 20 minutes.
 async fn seconds_until_error(client: &ClientWithMiddleware, gap: u32) -> Result<Option<u64>> {
     let events = async |Path(gap): Path<u32>| {
         let event = move |()| sleep(gap * SECOND).map(|()| io::Result::Ok(": ping\n\n"));

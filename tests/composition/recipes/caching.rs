@@ -1,5 +1,5 @@
-//! The advice for keeping a cache consistent with its database, including the five caching
-//! patterns.
+//! Tests the documented advice for keeping a cache consistent with its database, including the five
+//! caching patterns.
 
 use std::error::Error;
 use std::io::{self, ErrorKind};
@@ -122,7 +122,8 @@ enum Writer {
     Removes,
     WritesThrough,
     UsesInvalidator,
-    // The remaining variants are the controls, which do not follow the advice.
+    // The remaining variants deliberately ignore the documented advice, to show that the tests can
+    // detect an outdated cache.
     IgnoresCache,
     RemovesFirst,
     RemovesOnlyAfterSuccess,
@@ -196,7 +197,7 @@ async fn outdated_orders(writer: Writer) -> TestResult<u32> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn no_load_leaves_an_old_value_if_writers_change_the_cache_after_the_database() -> TestResult
+async fn a_concurrent_load_caches_no_old_value_if_writers_update_the_database_first() -> TestResult
 {
     for writer in ADVISED_WRITERS {
         assert_eq!(outdated_orders(writer).await?, 0, "{writer:?}");
@@ -257,8 +258,8 @@ async fn a_running_refresh_stores_no_old_value_if_the_writer_removes_the_key() -
         let database = Database::with_ada();
         read_through(&names, &database).await?;
 
-        // Keep reading until a read starts the refresh, which happens at random. If none did, the
-        // value would expire, and the next read would hit the 1 ms timeout.
+        // Keep reading until a read starts the refresh, which happens at random. If no read started
+        // one, the value would expire, and the next read would hit the 1 ms timeout.
         while database.state().reads == 1 {
             timeout(MS, read_through(&names, &database)).await??;
             sleep(ONE_WAY / 2).await;
@@ -319,7 +320,7 @@ async fn write_through_keeps_the_latest_value_only_if_writers_take_turns() -> Te
 }
 
 #[tokio::test(start_paused = true)]
-async fn write_behind_needs_its_loader_to_show_a_change_and_a_flush_to_store_it() -> TestResult {
+async fn write_behind_needs_a_loader_that_reads_the_queue_and_a_flush_before_exit() -> TestResult {
     let names = names()?;
     let database = Database::with_ada();
     let read_name = |_| database.clone().read();
@@ -344,8 +345,8 @@ async fn write_behind_needs_its_loader_to_show_a_change_and_a_flush_to_store_it(
     }
     assert_eq!(database.state().name.as_deref(), Some("Grace"));
 
-    // As a control, use a loader that bypasses the queue. It caches the old row, which stays cached
-    // after the write.
+    // As a control, use a loader that bypasses the write-behind queue. The loader caches the old
+    // row, which stays cached after the write.
     writes.put(7, "Edsger".to_owned())?;
     names.remove(&7);
     read_through(&names, &database).await?;
@@ -355,7 +356,8 @@ async fn write_behind_needs_its_loader_to_show_a_change_and_a_flush_to_store_it(
 }
 
 #[tokio::test(start_paused = true)]
-async fn write_behind_stores_the_latest_change_only_if_one_queue_has_the_key() -> TestResult {
+async fn write_behind_stores_the_latest_change_only_if_writes_to_a_key_share_one_queue()
+-> TestResult {
     for (is_one_queue, stored) in [(true, "Edsger"), (false, "Grace")] {
         let database = Database::with_ada();
         let new_queue = || WriteBehind::builder().build(database.clone());
@@ -373,7 +375,8 @@ async fn write_behind_stores_the_latest_change_only_if_one_queue_has_the_key() -
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_write_survives_an_error_unless_the_store_classifies_it_as_permanent() -> TestResult {
+async fn write_behind_keeps_a_failed_write_unless_the_store_calls_the_error_permanent() -> TestResult
+{
     // The store's `is_permanent` returns `true` only for `InvalidData`.
     for (error, stored) in [(ErrorKind::PermissionDenied, "Grace"), (ErrorKind::InvalidData, "Ada")]
     {
@@ -392,7 +395,7 @@ async fn a_write_survives_an_error_unless_the_store_classifies_it_as_permanent()
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_deleted_row_lives_on_as_a_stale_value_unless_its_loader_returns_none() -> TestResult {
+async fn a_deleted_row_is_served_as_a_stale_value_unless_the_loader_returns_none() -> TestResult {
     for (missing_row, served) in [(Ok(None), None), (Err("no such row"), Some("Ada"))] {
         let names =
             Names::builder(10).ttl(TTL).keep_stale(10 * TTL).background_timeout(SECOND).build()?;
@@ -421,7 +424,7 @@ fn push_to_feeds(feeds: &Feeds, post: u32) {
 }
 
 #[test]
-fn a_feed_that_is_being_loaded_misses_a_post_unless_the_push_removes_it() {
+fn a_post_pushed_during_a_feed_load_is_missed_unless_the_push_removes_the_feed() {
     let feed_after = |push: fn(&Feeds, u32)| {
         let feeds = Feeds::new(10);
 

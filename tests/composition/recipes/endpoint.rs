@@ -1,4 +1,5 @@
-//! The advice for servers in the guide's chapter "Protect an endpoint", and on the order of layers.
+//! Tests the advice that the guide gives for servers: its chapter "Protect an endpoint", and the
+//! order of layers.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -35,7 +36,7 @@ async fn denied_during_a_flood(app: Router) -> u32 {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_flood_does_not_use_up_a_shared_limit_that_sees_requests_last() {
+async fn a_flood_does_not_use_up_a_shared_limit_if_the_per_client_limit_runs_first() {
     as_shown_in! { "src/guide/endpoint.md":
         let each_client = RateLimitLayer::new(RateLimiter::new(TokenBucket::per_second(10)));
         let all_clients = RateLimitLayer::new(RateLimiter::single(TokenBucket::per_second(200)));
@@ -58,7 +59,7 @@ async fn a_flood_does_not_use_up_a_shared_limit_that_sees_requests_last() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn with_its_address_in_the_key_an_attacker_cannot_lock_an_account() {
+async fn keying_login_failures_by_account_and_address_prevents_lockouts_from_elsewhere() {
     let owner_can_log_in = |attackers_address| {
         let failures = RateLimiter::new(TokenBucket::per_hour(4).burst(5));
         let attacker = ("ada", attackers_address);
@@ -72,7 +73,7 @@ async fn with_its_address_in_the_key_an_attacker_cannot_lock_an_account() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_explicit_handler_timeout_lets_a_handler_outlast_a_long_outer_timeout() {
+async fn an_explicit_idempotency_handler_timeout_lets_a_handler_outlast_the_outer_timeout() {
     let finishes = async |once: IdempotencyLayer| {
         let has_finished = Arc::new(AtomicBool::new(false));
         let flag = Arc::clone(&has_finished);

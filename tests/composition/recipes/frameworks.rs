@@ -1,5 +1,5 @@
-//! The advice in the guide's chapter "Rate limits in other frameworks". The chapter's middleware is
-//! tested in `examples/frameworks`.
+//! Tests the advice in the guide's chapter "Rate limits in other frameworks". The chapter's
+//! middleware is tested in `examples/frameworks`.
 
 use voussoir::ratelimit::{Plan, RateLimiter, TokenBucket};
 use voussoir::tower::{RateLimitLayer, RequestHead};

@@ -11,7 +11,7 @@ use crate::service::{MS, SECOND};
 
 type Answer = Result<(), &'static str>;
 
-/// The answer to a wrong guess that both limits have allowed.
+/// The result of a wrong password when no rate limit has blocked the attempt.
 const WRONG: Answer = Err("wrong name or password");
 
 /// A wrong password whose verification is as slow as with a real password hash.
@@ -72,7 +72,7 @@ fn address(number: u32) -> IpAddr {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_attacker_gets_100_guesses_in_a_day_at_any_pace_and_with_any_spelling() {
+async fn an_account_allows_100_password_guesses_a_day_despite_varied_pace_and_name_spelling() {
     for seconds in [1, 60, 600] {
         let login = recipe();
         let names = ["ada", "Ada", "ADA", " ada "].into_iter().cycle();
@@ -87,7 +87,7 @@ async fn an_attacker_gets_100_guesses_in_a_day_at_any_pace_and_with_any_spelling
 }
 
 #[test]
-fn concurrent_guesses_are_counted() {
+fn only_five_of_twenty_concurrent_password_guesses_are_checked() {
     let login = &recipe();
 
     let answers: Vec<_> = thread::scope(|scope| {
@@ -99,7 +99,7 @@ fn concurrent_guesses_are_counted() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_flood_of_names_from_one_network_locks_nobody_out() {
+async fn guessing_passwords_for_many_accounts_from_one_network_locks_no_user_out() {
     let login = recipe();
     let name = |number: u16| format!("user {}", number % 100);
 

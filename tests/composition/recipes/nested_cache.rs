@@ -1,4 +1,4 @@
-//! The advice for invalidating the responses of a `CacheLayer` inside a nested router.
+//! Checks the documented way to invalidate the responses of a `CacheLayer` inside a nested router.
 
 use std::future::ready;
 use std::sync::Arc;
@@ -19,7 +19,7 @@ async fn get_users(app: &Router) -> Bytes {
 }
 
 #[tokio::test(start_paused = true)]
-async fn invalidate_needs_the_url_without_the_nested_routers_prefix() {
+async fn cache_invalidation_needs_the_url_without_the_nested_routers_prefix() {
     let version = Arc::new(AtomicU32::new(1));
     let users = get(move || {
         let body = format!("version {}", version.fetch_add(1, Relaxed));

@@ -62,7 +62,7 @@ async fn a_servers_bulkhead_helps_only_if_admitted_requests_finish_in_time() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_noisy_client_harms_no_other_if_our_limit_is_below_the_servers_limit() {
+async fn a_noisy_client_harms_no_other_if_the_policys_rate_limit_is_below_the_servers_limit() {
     let failed_quiet_calls = async |limit| {
         let server = RateLimiter::single(TokenBucket::per_second(25));
         let policy = Policy::builder()

@@ -1,5 +1,5 @@
-//! The advice in the guide's chapter "Make a payment endpoint safe to retry", testing its client
-//! and its server together.
+//! Tests the client and the server from the guide's chapter "Make a payment endpoint safe to retry"
+//! together.
 
 use std::future::pending;
 use std::io::{self, ErrorKind};
@@ -77,7 +77,7 @@ async fn pay(fault: Fault, once: IdempotencyLayer, stores_key: bool) -> ([Option
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_payment_happens_once_unless_idempotent_handler_is_set_wrongly() {
+async fn a_payment_happens_once_unless_the_handler_is_wrongly_declared_idempotent() {
     let once = || {
         IdempotencyLayer::by_key(IdempotencyTable::new(1 << 20, 1 << 20), |_| Some("ada".into()))
     };

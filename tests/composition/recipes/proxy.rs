@@ -148,7 +148,7 @@ async fn failed_requests(layer: &PolicyLayer, fault: Reply, checks_health: bool)
 }
 
 #[tokio::test(start_paused = true)]
-async fn health_checks_hide_the_failures_that_the_proxy_does_not_retry() -> Result<()> {
+async fn health_checks_keep_requests_away_from_a_server_that_hangs_or_returns_500() -> Result<()> {
     for fault in [Reply::Status(500), Reply::Hang] {
         assert_eq!(failed_requests(&proxy()?, fault, true).await, 0, "{fault:?}");
 

@@ -69,7 +69,7 @@ async fn visit(app: &Router, path: &str, user: &str) -> Page {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_cached_public_page_leaks_a_user_if_its_route_has_a_session_layer() {
+async fn a_cached_public_page_leaks_user_data_if_its_route_has_a_session_layer() {
     let sessions_everywhere = shop().layer(map_request(find_user));
 
     for (app, text) in [(shop(), "prices for a guest"), (sessions_everywhere, "prices for ada")] {

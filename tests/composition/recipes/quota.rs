@@ -74,7 +74,7 @@ fn idempotent_layer(options: PolicyBuilder) -> PolicyLayer {
 }
 
 #[tokio::test(start_paused = true)]
-async fn posts_in_a_batch_survive_an_outage_if_the_layer_marks_them_idempotent() {
+async fn post_requests_in_a_batch_survive_an_outage_if_the_layer_marks_them_idempotent() {
     for fault in [Reply::Status(503), Reply::Hang] {
         let failed = async |layer: PolicyLayer| {
             let until = Instant::now() + 10 * SECOND;
@@ -89,7 +89,7 @@ async fn posts_in_a_batch_survive_an_outage_if_the_layer_marks_them_idempotent()
 }
 
 #[tokio::test(start_paused = true)]
-async fn with_a_timeout_a_batch_soon_stops_against_a_provider_that_stays_down() {
+async fn with_a_timeout_a_batch_gives_up_within_five_minutes_if_the_provider_stays_down() {
     for fault in [Reply::Status(503), Reply::Hang, Reply::Refusal] {
         let stops_within_five_minutes = async |options| {
             let layer = idempotent_layer(options);
@@ -134,7 +134,7 @@ async fn crawl(options: PolicyBuilder, fault: Reply, calls_per_host: usize) -> u
 }
 
 #[tokio::test(start_paused = true)]
-async fn one_host_cannot_stop_a_crawler_that_limits_hosts_before_it_takes_a_worker() {
+async fn a_bad_host_cannot_stall_a_crawler_that_takes_a_per_host_permit_before_a_worker() {
     let crawler = Policy::builder()
         .timeout(600 * SECOND)
         .attempt_timeout(30 * SECOND)

@@ -1,5 +1,5 @@
-//! The advice in the guide's chapter "Replicate a register", using the read and write loops of its
-//! two programs.
+//! Checks the advice in the guide's chapter "Replicate a register", using the read and write loops
+//! from that chapter's two example programs.
 
 use std::cell::Cell;
 use std::future::pending;
@@ -31,7 +31,8 @@ enum Condition {
     Hung,
 }
 
-/// Three replicas and a client. The default settings follow all of the chapter's advice.
+/// Three replicas and a client. The default settings follow all of the advice in the guide's
+/// chapter "Replicate a register".
 struct Register {
     disks: [Cell<Option<Value>>; 3],
     conditions: [Condition; 3],
@@ -191,7 +192,7 @@ async fn a_clock_that_is_far_ahead_wins_unless_the_replicas_check_stamps() {
 }
 
 #[test]
-fn the_edit_of_a_device_that_lost_its_data_looks_old_unless_it_has_a_new_name() {
+fn an_edit_from_a_wiped_device_looks_outdated_unless_the_device_gets_a_new_name() {
     let edits = |device: &str, count| {
         let mut clock = VectorClock::<String>::new();
         for _ in 0..count {

@@ -1,4 +1,5 @@
-//! The advice for calls that must not run twice. The servers count the work that they have done.
+//! Tests the guide's advice for calls that must not run twice. The test servers count how many
+//! charges or orders they have carried out.
 
 use std::io;
 use std::sync::Arc;
@@ -39,15 +40,15 @@ async fn a_lost_reply_repeats_a_charge_only_if_the_policy_is_idempotent() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_503_of_a_proxy_repeats_a_charge_unless_it_is_classified_as_transient() {
+async fn a_proxys_503_repeats_a_charge_unless_the_error_is_classified_as_transient() {
     let unavailable = ErrorClass::Unavailable { retry_after: SECOND };
 
     assert_eq!(charges(three_attempts(), ErrorClass::Transient).await, 1);
     assert_eq!(charges(three_attempts(), unavailable).await, 3);
 }
 
-/// A server that accepts every order and answers it with `status_of_orders`. It refuses all other
-/// requests with status 429.
+/// A server that counts each request to `/orders` as an accepted order, and answers with
+/// `status_of_orders`. It refuses requests to other paths with status 429.
 #[derive(Clone)]
 struct Shop {
     status_of_orders: StatusCode,
@@ -97,7 +98,7 @@ async fn orders(layer: PolicyLayer, status_of_orders: StatusCode, redirects: Red
 }
 
 #[tokio::test(start_paused = true)]
-async fn following_a_redirect_behind_the_layer_can_repeat_a_post() {
+async fn following_redirects_inside_the_policy_layer_can_repeat_a_post() {
     let layer = || PolicyLayer::new(three_attempts().build().unwrap());
 
     assert_eq!(orders(layer(), StatusCode::SEE_OTHER, Redirects::InFrontOfLayer).await, 1);
@@ -105,7 +106,7 @@ async fn following_a_redirect_behind_the_layer_can_repeat_a_post() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_batch_retries_a_post_after_503_only_if_it_is_marked_idempotent() {
+async fn the_batch_policy_retries_a_post_after_503_only_if_the_post_is_marked_idempotent() {
     let layer = || PolicyLayer::new(Policy::batch(SECOND).build().unwrap());
     let status = StatusCode::SERVICE_UNAVAILABLE;
 
@@ -133,7 +134,7 @@ async fn orders_behind_gateway(layer: PolicyLayer) -> u32 {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_gateway_repeats_a_post_with_a_key_unless_it_decides_by_the_method() {
+async fn a_gateway_retries_a_post_with_an_idempotency_key_unless_only_the_method_counts() {
     let policy = three_attempts().build().unwrap();
     as_shown_in! { "src/guide/designs.md":
         let policy = PolicyLayer::new(policy).idempotent(|request| request.method.is_idempotent());

@@ -15,7 +15,7 @@ fn rows(cities: &Suggester, typed: &str) -> Vec<u64> {
 }
 
 #[test]
-fn increase_needs_the_whole_string_if_two_rows_have_the_same_name() {
+fn increasing_a_weight_needs_the_name_and_row_id_if_two_rows_have_the_same_name() {
     let rows_after_a_click = |text| {
         let cities = Suggester::new(index(&[(17, "Valencia"), (42, "Valencia")]));
         let cities = cities.fuzzy(Fuzzy::auto());
@@ -28,7 +28,7 @@ fn increase_needs_the_whole_string_if_two_rows_have_the_same_name() {
 }
 
 #[test]
-fn a_removal_survives_a_nightly_build_only_if_the_checkpoint_precedes_the_export() {
+fn a_removal_survives_an_index_rebuild_only_if_the_checkpoint_precedes_the_export() {
     for (is_before_export, expected) in [(true, &[5][..]), (false, &[5, 17])] {
         let table = [(5, "Vienna"), (17, "Valencia")];
         let cities = Suggester::new(index(&table));

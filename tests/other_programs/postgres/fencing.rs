@@ -12,7 +12,8 @@ use crate::redis::Node;
 const PAGE: &str = include_str!("../../../crates/redis/src/lock.rs");
 const COLUMN: &str = "fence BIGINT NOT NULL DEFAULT 0";
 
-/// The statements for a control, which compares the fencing tokens only when it writes.
+/// A weaker version of the documented SQL, for comparison. It checks the fencing token only when it
+/// writes, and not when it reads.
 const CHECKS_ONLY_THE_WRITE: [&str; 2] = [
     "SELECT balance FROM accounts WHERE id = :id",
     "UPDATE accounts SET balance = :balance, fence = :fence WHERE id = :id AND fence <= :fence",
@@ -65,8 +66,8 @@ impl Account {
     }
 }
 
-/// When the write of a process that has lost the lock arrives, relative to the next holder's read
-/// and write.
+/// A process that has lost the lock may still write. This says when that write arrives, relative to
+/// the read and the write of the next lock holder.
 #[derive(Clone, Copy, PartialEq)]
 enum LateWrite {
     BeforeRead,
@@ -127,7 +128,7 @@ async fn no_deposit_is_missing_after_three_restarts_of_redis_without_its_data() 
 }
 
 #[test]
-fn no_deposit_is_missing_if_a_token_is_repeated_or_lost() {
+fn no_deposit_is_missing_if_a_fencing_token_is_repeated_or_lost() {
     let Some(db) = Postgres::start() else { return };
     let account = Account::as_printed(&db);
 
@@ -150,7 +151,7 @@ fn no_deposit_is_missing_if_a_token_is_repeated_or_lost() {
 }
 
 #[test]
-fn a_concurrent_deposit_is_lost_unless_it_also_uses_the_fencing_sql() {
+fn a_concurrent_deposit_that_bypasses_the_fencing_sql_is_lost() {
     let Some(db) = Postgres::start() else { return };
 
     let account = Account::as_printed(&db);

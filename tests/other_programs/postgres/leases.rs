@@ -140,7 +140,7 @@ fn run(database: &Database, processes: &[Process], seconds: u32) -> Damage {
 }
 
 #[test]
-fn the_page_shows_the_tested_function() {
+fn the_documentation_shows_the_same_keep_leased_function_as_these_tests() {
     let lines = PAGE.lines().filter_map(|line| line.strip_prefix("///"));
     let lines: Vec<_> = lines.map(|line| line.strip_prefix(' ').unwrap_or(line)).collect();
     let page = lines.join("\n");
@@ -162,8 +162,9 @@ fn all_processes_make_ids_again_after_an_outage() {
     assert_eq!(run(&database, veterans, 50), Damage::default(), "the leases are still valid");
     assert_eq!(run(&database, veterans, 40), Damage { failed: 5 * 40, repeated: 0 });
 
-    // After the outage, the five new processes ask first. PostgreSQL may give them any free worker
-    // id, so reorder the rows to make sure that they take the ones whose leases have expired.
+    // After the outage, the five new processes ask for leases first. PostgreSQL may give them any
+    // free worker id, so reorder the rows to make sure that they get the ids from the old
+    // processes' expired leases.
     db.listen();
     db.query("CREATE INDEX used_first ON workers (until DESC)");
     db.query("CLUSTER workers USING used_first; DROP INDEX used_first");
@@ -174,8 +175,9 @@ fn all_processes_make_ids_again_after_an_outage() {
     assert!(old_generator.next().is_err(), "renewing alone would have been enough");
 }
 
-/// Lets a process hold a lease for 10 s, and then loses that lease in a failover. Returns the
-/// database and two processes: a new one, and the one that had the lease.
+/// Lets a process hold a lease for 10 s, and then fails over to a standby that does not know about
+/// the lease. Returns the database and two processes: a new process, and the process that held the
+/// lease.
 fn lose_a_lease(db: &Postgres, page: &str) -> (Database, [Process; 2]) {
     let mut database = Database::create(db, page, 2);
     let processes: [Process; 2] = Default::default();
@@ -213,7 +215,8 @@ fn a_process_stops_using_a_lost_lease_at_its_next_renewal() {
     assert!(clone_in_a_handler.next().is_err());
 }
 
-/// The control for the two tests above.
+/// Shows that the two tests above depend on the fence being at least the current time, by replacing
+/// the fence with a plain counter.
 #[test]
 fn with_a_plain_counter_as_fence_a_failover_duplicates_a_worker_id_forever() {
     let Some(db) = Postgres::start() else { return };

@@ -6,7 +6,8 @@ use super::{Postgres, statements_of};
 
 const CENTS: i64 = 500;
 
-/// The transaction for a control, which first looks the key up, and stores it only after the debit.
+/// A deliberately wrong transaction, which the tests must catch. It first looks the idempotency key
+/// up, and stores the key only after the debit.
 const LOOKS_THE_KEY_UP: [&str; 5] = [
     "BEGIN",
     "UPDATE accounts SET balance = balance - :cents
@@ -22,12 +23,13 @@ struct Scene {
     balance: i64,
     /// An amount that is deposited between the starts of the two attempts.
     deposit: i64,
-    /// How many statements each attempt sends before the first attempt resumes.
+    /// How many statements the first attempt sends before it pauses, and how many the second
+    /// attempt then sends before the first resumes.
     head_starts: [usize; 2],
     first_dies: bool,
 }
 
-/// The answers that the client got in a scene, and how much it was charged.
+/// The answers that the client got in one `Scene`, and how much the client was charged.
 #[derive(Debug)]
 struct Outcome {
     answers: Vec<String>,
@@ -105,8 +107,8 @@ impl Bank {
         self.advance(second, second_rest);
         assert!(!has_error(&self.depositor.output()));
 
-        // Ignore attempts with an error. They would answer with status 503, which makes no claim
-        // about the payment.
+        // Ignore attempts that ended with an SQL error. A handler would answer those with status
+        // 503, which does not tell the client whether the payment was made.
         let outputs = self.attempts.iter().map(Session::output);
         let mut answers: Vec<_> = outputs.filter(|output| !has_error(output)).flatten().collect();
         answers.push(self.pay("ada", "k", CENTS));
@@ -144,7 +146,7 @@ impl Bank {
 }
 
 #[test]
-fn no_overlap_charges_twice_or_charges_a_client_who_was_declined() {
+fn overlapping_attempts_never_charge_twice_or_charge_a_declined_client() {
     let Some(db) = Postgres::start() else { return };
     let mut bank = Bank::open(&db);
 
@@ -163,8 +165,8 @@ fn no_overlap_charges_twice_or_charges_a_client_who_was_declined() {
         }
     }
 
-    // Two controls show that the scenes can detect mistakes. The first keeps no row for a declined
-    // payment, so a declined client can be charged later.
+    // Check that these scenarios can detect mistakes, using two deliberately wrong transactions.
+    // The first keeps no row for a declined payment, so a declined client can be charged later.
     let commit = bank.transaction.len() - 1;
     bank.transaction.insert(commit, "DELETE FROM payments WHERE outcome = 'declined'".into());
     assert!(bank.has_outcome(|it| it.charged == CENTS && it.answers[0] == "declined"));
@@ -174,7 +176,7 @@ fn no_overlap_charges_twice_or_charges_a_client_who_was_declined() {
 }
 
 #[test]
-fn a_key_is_bound_to_one_account_and_one_amount() {
+fn an_idempotency_key_is_per_account_and_cannot_be_reused_with_another_amount() {
     let Some(db) = Postgres::start() else { return };
     let bank = Bank::open(&db);
     db.query("INSERT INTO accounts VALUES ('ada', 1000), ('bob', 1000)");

@@ -1,4 +1,5 @@
-//! Makes 100,000 checks, so that `.ci/platforms` can count the system calls of a static program.
+//! Makes 100,000 rate limit checks, so that `.ci/platforms` can count how many system calls they
+//! cause in a statically linked program.
 
 use voussoir::ratelimit::{RateLimiter, TokenBucket};
 

@@ -29,8 +29,8 @@ impl Calls {
         let breaker = builder.clock(clock(move || now.get())).build().unwrap();
         let start = |calls| (0..calls).flat_map(|_| breaker.try_acquire()).collect::<Vec<_>>();
 
-        // After ten successes, the breaker counts further successes without taking its lock, which
-        // is the path to test.
+        // After ten successes, the breaker counts further successes without taking its lock. This
+        // lock-free path is what the race should test.
         start(10).into_iter().for_each(Permit::success);
         if random.below(2) == 0 {
             start(*draw(&[0, 1, 2, 2], random)).into_iter().for_each(Permit::failure);
@@ -149,7 +149,7 @@ impl Budget {
         self.retries(Ok(()));
     }
 
-    /// Returns whether the call was retried.
+    /// Makes a call that fails with a transient error, and returns whether it was retried.
     fn fail(&self) -> bool {
         let retries = self.retries(Err(ErrorClass::Transient));
         assert!(self.spent.add(retries) <= self.earned.get(), "a token was spent twice");
@@ -170,15 +170,15 @@ fn a_retry_budget_allows_exactly_the_retries_that_were_earned() {
 fn registry(_: &mut Random) -> PolicyRegistry {
     let registry = PolicyRegistry::new(policy().bulkhead(Bulkhead::builder(1)), 3).unwrap();
 
-    // Clone a policy once now, because the first clone can switch threads. That must not happen
-    // during the race, while a lock of the registry's `DashMap` is held. That lock has no stand-in,
-    // so it would block all threads.
+    // Clone a policy once before the race, because the test's scheduler can switch threads during
+    // the first clone. During the race, that could happen while a lock of the registry's `DashMap`
+    // is held. The scheduler does not control that lock, so all threads would block.
     drop(registry.get("first"));
     registry
 }
 
 #[test]
-fn threads_that_ask_for_a_new_name_get_the_same_policy() {
+fn threads_that_race_to_register_one_name_get_the_same_policy() {
     fn take_permit(registry: &PolicyRegistry) -> bool {
         registry.get("a").bulkhead().unwrap().try_acquire().map(mem::forget).is_ok()
     }
@@ -188,7 +188,7 @@ fn threads_that_ask_for_a_new_name_get_the_same_policy() {
 }
 
 #[test]
-fn a_registry_keeps_its_exact_capacity_after_inserts_and_removals() {
+fn a_policy_registry_keeps_its_exact_capacity_after_racing_inserts_and_removals() {
     let any = role!(|registry: PolicyRegistry| [
         drop(registry.get("a")),
         drop(registry.get("b")),

@@ -7,7 +7,7 @@ use crate::race::linearizable;
 use crate::support::Counter;
 
 #[test]
-fn a_steady_clock_counts_no_time_twice() {
+fn concurrent_reads_of_a_steady_clock_do_not_count_elapsed_time_twice() {
     let new = |_: &mut Random| {
         let time = Counter::default();
         Clock::new(move || Nanos::from_secs(time.add(1)), |_| pending()).steady()

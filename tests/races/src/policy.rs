@@ -14,8 +14,8 @@ const REFUSED: ErrorClass = ErrorClass::Refused { retry_after: Some(SECOND) };
 
 #[test]
 fn hedges_stay_within_their_budget() {
-    /// Returns whether a call was hedged. It polls the call twice, so that the hedge's timer fires,
-    /// and only a hedge can complete the call.
+    /// Makes a call, and returns whether it was hedged. The call is polled twice, so that the
+    /// hedge's timer fires. The first attempt hangs, so the call completes only if it was hedged.
     fn is_hedged(policy: &Policy) -> bool {
         let work = async |attempt: Attempt| {
             if attempt.is_hedge { Ok::<_, ()>(()) } else { pending().await }
@@ -39,7 +39,7 @@ fn hedges_stay_within_their_budget() {
 }
 
 #[test]
-fn attempts_are_spaced_out_after_a_pause() {
+fn concurrent_attempts_are_spaced_out_after_a_refusal_has_paused_the_policy() {
     fn call(policy: &Policy, result: Result<(), ErrorClass>) -> bool {
         block_on(policy.call_async_with(|_| ready(result), |&class| class, |_, _| {})).is_ok()
     }
@@ -63,7 +63,7 @@ fn attempts_are_spaced_out_after_a_pause() {
 struct Api {
     policy: Policy,
     limiters: [RateLimiter; 2],
-    /// The number and the total cost of the attempts that were sent.
+    /// Two counters: how many attempts were sent, and their total cost in tokens.
     sent: [Counter; 2],
 }
 
@@ -103,7 +103,7 @@ impl Api {
 }
 
 #[test]
-fn only_the_attempts_that_are_sent_cost_tokens_and_none_keeps_a_permit() {
+fn only_sent_attempts_cost_rate_limit_tokens_and_no_bulkhead_permit_leaks() {
     let any = role!(|api: Api| [
         block_on(api.call(1, Ok(()))),
         block_on(api.call(2, Ok(()))),

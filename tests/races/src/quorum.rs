@@ -32,7 +32,7 @@ impl Replica {
 }
 
 #[test]
-fn each_write_gets_its_own_timestamp_and_its_own_dot() {
+fn concurrent_writes_get_unique_timestamps_and_unique_version_vector_dots() {
     let writer = role!(|replica: Replica| [replica.write()]);
     race(Replica::new, &[writer; 3], |_| ());
 }

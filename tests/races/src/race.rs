@@ -17,7 +17,8 @@ thread_local! {
     static LOG: RefCell<Vec<String>> = RefCell::default();
 }
 
-/// An operation that a thread can perform on the scene `S`. It returns its result as text.
+/// An operation that a thread can perform on the shared state `S`. `take` runs it, and returns the
+/// result as text.
 pub(crate) struct Step<S> {
     pub(crate) text: &'static str,
     pub(crate) take: fn(&S) -> String,
@@ -43,8 +44,8 @@ struct Call<S: 'static> {
     end: usize,
 }
 
-/// Runs one thread per role, and checks that all threads finish, and that the scene then passes
-/// `check`.
+/// Runs one thread for each of `roles` on the shared state that `new` creates. Checks that all
+/// threads finish, and that the state then passes `check`.
 pub(crate) fn race<S: Send + Sync>(new: fn(&mut Random) -> S, roles: &[Role<S>], check: fn(&S)) {
     race_and_judge(new, roles, move |_, scene, _| check(scene));
 }

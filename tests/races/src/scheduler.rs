@@ -12,8 +12,8 @@ use voussoir_core::internal::Random;
 /// threads.
 pub(crate) fn explore(run: impl Fn(u64) + Send + Sync + 'static) {
     let runs = if env::var_os("VOUSSOIR_LONG").is_some() { 100_000 } else { 4_000 };
-    // Map each `VOUSSOIR_SEED` to its own range of seeds, so that a run with a new one tries
-    // interleavings that earlier runs have not.
+    // Map each value of `VOUSSOIR_SEED` to its own range of seeds, so that changing the variable
+    // tries new interleavings.
     let first = seed() % (u64::MAX / runs) * runs;
     let seeds = first..first + runs;
 

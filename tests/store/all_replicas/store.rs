@@ -1,4 +1,5 @@
-//! The store without quorums. Its steps are numbered as in the guide.
+//! A store that writes to all replicas instead of a quorum. It switches to a new hash ring in six
+//! steps, which are numbered as in the guide's chapter "Spread keys over nodes".
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -107,7 +108,8 @@ impl Store {
         requests.any(|request| request.key == key)
     }
 
-    /// Returns whether a write can begin. Without versions, writes of one key must not overlap.
+    /// Returns whether a write can begin. With `Versions::Without`, writes of the same key must not
+    /// overlap.
     pub(super) fn may_write(&self, process: usize, key: Key) -> bool {
         let may_overlap = self.versions == Versions::With || self.makes(Mistake::OverlapsWrites);
         self.processes[process].requests.is_empty() && (may_overlap || !self.is_being_written(key))
@@ -134,8 +136,8 @@ impl Store {
         }
     }
 
-    /// Delivers one of the process's requests. Without versions, the old replicas must get their
-    /// requests first.
+    /// Delivers one of the process's pending requests. With `Versions::Without`, the replicas in
+    /// the old ring must get their requests first.
     pub(super) fn deliver_request(&mut self, process: usize, random: &mut Rng) {
         let in_any_order = self.versions == Versions::With || self.makes(Mistake::WritesInAnyOrder);
         let keeps_tombstones = !self.makes(Mistake::DeletesWithoutTombstones);
@@ -158,7 +160,8 @@ impl Store {
         !self.steps.is_empty() || !self.tasks.is_empty()
     }
 
-    /// Returns the nodes that are in use after the last switch, except for a lost one.
+    /// Returns the nodes of the ring that is in use after the last ring switch, except for a node
+    /// that is lost.
     pub(super) fn remaining_nodes(&self) -> Vec<Node> {
         self.final_ring().nodes().iter().filter(|node| !self.is_lost(node)).cloned().collect()
     }
@@ -189,8 +192,8 @@ impl Store {
         }
     }
 
-    /// Cancels the switch, unless step 5 has begun. That means undoing step 4, undoing step 1, and
-    /// then taking step 2 again.
+    /// Cancels the switch to the new ring by undoing step 4, undoing step 1, and then taking step 2
+    /// again. Does nothing if step 5 has already begun.
     pub(super) fn cancel_switch(&mut self) {
         if !self.steps.contains(&5) {
             return;
@@ -203,7 +206,8 @@ impl Store {
         }
     }
 
-    /// Permanently loses a random node, unless an earlier loss has not been repaired yet.
+    /// Simulates the permanent loss of a random node. Does nothing if the old or the new ring still
+    /// contains a node that was lost earlier.
     pub(super) fn lose_node(&mut self, random: &mut Rng) {
         let nodes = [self.old.nodes(), self.new.nodes()].concat();
         if !nodes.iter().any(|node| self.is_lost(node)) {

@@ -7,7 +7,7 @@ use crate::cart::{Cart, Change};
 use crate::store::{Key, Store};
 
 #[test]
-fn trees_reveal_a_missed_deletion_only_if_they_hash_the_version_bytes() {
+fn merkle_trees_reveal_a_missed_deletion_only_if_they_hash_the_version_bytes() {
     let mut store = new_store(None);
     add(&mut store, "a", "milk");
     assert_committed(while_down(&mut store, "c", |store| store.overwrite("a", Change::Delete)));
@@ -23,7 +23,7 @@ fn trees_reveal_a_missed_deletion_only_if_they_hash_the_version_bytes() {
 }
 
 #[test]
-fn nodes_in_sync_have_equal_trees_only_over_the_keys_that_they_share() {
+fn nodes_in_sync_have_equal_merkle_trees_only_over_the_keys_that_they_share() {
     let ring = ring_of(["a", "b", "c", "d", "e"]);
     let mut store = Store::new(&ring, Quorum::majority(3).unwrap(), None);
     for key in 0..100 {
@@ -44,7 +44,7 @@ fn nodes_in_sync_have_equal_trees_only_over_the_keys_that_they_share() {
 /// A function that returns the bytes that a tree hashes for a cart.
 type Bytes = fn(&Cart) -> Vec<u8>;
 
-/// Builds a Merkle tree from those of a server's keys for which `covers` returns `true`.
+/// Builds a Merkle tree of a server's keys, including a key only if `covers` returns `true` for it.
 fn tree(store: &Store<Cart>, id: &str, covers: impl Fn(Key) -> bool, bytes: Bytes) -> MerkleTree {
     let mut tree = MerkleTree::new(2, *b"shared by nodes!").unwrap();
     for (&key, row) in store.servers[id].disk.iter().filter(|(key, _)| covers(**key)) {

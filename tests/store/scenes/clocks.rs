@@ -46,7 +46,7 @@ fn last_write_wins_deletes_the_key_unless_replicas_keep_the_losing_siblings() {
 }
 
 #[test]
-fn a_write_with_a_slow_clock_loses_to_an_earlier_one_unless_it_fetches_first() {
+fn a_write_on_a_slow_clock_loses_to_an_earlier_write_unless_the_key_is_fetched_first() {
     let play = |mistake| {
         let mut store = new_store(mistake);
         set_clock_back(&mut store, "c", 50);
@@ -61,7 +61,7 @@ fn a_write_with_a_slow_clock_loses_to_an_earlier_one_unless_it_fetches_first() {
 }
 
 #[test]
-fn a_new_replica_with_a_slow_clock_must_retry_the_entries_that_it_rejects() {
+fn copying_to_a_new_replica_with_a_slow_clock_must_retry_rejected_entries() {
     let play = |mistake| {
         let mut store = new_store(mistake);
         set_clock_back(&mut store, "d", 2_000);
@@ -99,8 +99,8 @@ fn a_write_after_a_restart_is_lost_unless_the_hlc_observes_stored_timestamps() {
         store.read(&store.rings, CART, |_| ()) == Ok(Some(second))
     };
 
-    // 5,000 ms exceeds `max_drift`, so in that case `observe` fails at first, and the server has to
-    // wait.
+    // Setting the clock back by 5,000 ms exceeds the HLC's `max_drift`, so in that case
+    // `Hlc::observe` fails at first, and the server has to wait.
     for set_back_millis in [200, 5_000] {
         assert!(is_kept(set_back_millis, None));
         assert!(!is_kept(set_back_millis, Some(Mistake::RestartIgnoresStoredTimestamps)));
@@ -112,7 +112,8 @@ fn set_clock_back(store: &mut Store<impl Entry>, id: &str, millis: u64) {
     store.server(id).wall_clock.set(time);
 }
 
-/// Replaces the items on one server, and returns the set that the server is about to send.
+/// Replaces the cart's items with `name` on the server `id` only, and returns the resulting
+/// `DvvSet`, which that server would send to the other replicas next.
 fn put_locally(store: &mut Store<Cart>, id: &str, name: &'static str) -> Cart {
     let context = store.cart_on(id).write_context();
     store.change_locally(id, &context, Change::Put(name)).unwrap()

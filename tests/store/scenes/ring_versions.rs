@@ -1,5 +1,6 @@
-//! A late request for step 2 (deleting the ranges that a node is about to copy) must not erase a
-//! write that was acknowledged during step 1, which follows step 2 in this store.
+//! While switching rings, this store runs the guide's step 2 (`Step::Clear`, in which a node
+//! deletes the ranges that it is about to copy) before step 1 (`Step::UseBothRings`). A delayed
+//! request for step 2 must not erase a write that was acknowledged during step 1.
 //!
 //! In both scenes, node d replaces node c. The first request for step 2 got stuck on its way to d,
 //! so it was sent again, and the original is still in flight. A client then loads the rings for the
@@ -18,7 +19,7 @@ const KEY: Key = 7;
 const VALUE: u64 = 1;
 
 #[test]
-fn a_late_step_2_erases_a_write_unless_nodes_remember_received_versions() {
+fn a_late_clear_request_erases_a_write_unless_nodes_remember_received_ring_versions() {
     let play = |mistake| {
         let mut scene = Scene::in_step_1(mistake);
         let mut write = scene.write_to_a_and_d();
@@ -36,11 +37,11 @@ fn a_late_step_2_erases_a_write_unless_nodes_remember_received_versions() {
 }
 
 #[test]
-fn a_late_step_2_erases_a_write_unless_it_ends_before_newer_requests_start() {
+fn a_late_clear_request_erases_a_write_unless_nodes_finish_older_requests_first() {
     let play = |finishes_first| {
         let mut scene = Scene::in_step_1(None);
 
-        // Node d accepts the late request just before the write.
+        // Node d accepts the delayed request to clear its ranges just before the write arrives.
         assert!(scene.store.answers("d", scene.version_of_step_2));
         if finishes_first {
             scene.switch.clear(&mut scene.store, "d");
@@ -50,7 +51,7 @@ fn a_late_step_2_erases_a_write_unless_it_ends_before_newer_requests_start() {
             scene.switch.clear(&mut scene.store, "d");
         }
 
-        // Likewise, node c accepts the write just before the request for the copy.
+        // Likewise, node c accepts the write just before node d asks to copy c's data.
         assert!(scene.store.answers("c", write.ring_version));
         if finishes_first {
             scene.store_on_c(&mut write);
@@ -97,14 +98,15 @@ impl Scene {
         write
     }
 
-    /// Stores a write whose request node c has already accepted, and acknowledges it.
+    /// Stores the write on node c, which has accepted the request earlier, and records c's
+    /// acknowledgment.
     fn store_on_c(&mut self, write: &mut Write<u64>) {
         self.store.merge("c", KEY, &VALUE).unwrap();
         write.on_ack(write.number_of("c"));
     }
 
-    /// Finishes step 1, and makes node d take step 3 before the other nodes have loaded that step's
-    /// rings.
+    /// Finishes step 1, and makes node d copy its ranges (step 3) before the other nodes have
+    /// loaded the rings for step 3.
     fn copy_from_c_to_d(&mut self) {
         take_step_everywhere(&mut self.store, &mut self.switch);
         self.switch.begin_next_step(&mut self.store);

@@ -11,13 +11,13 @@ use crate::mistake::Mistake;
 use crate::store::Unavailable;
 
 #[test]
-fn a_node_that_gets_a_range_back_erases_its_own_write_unless_it_has_a_new_actor() {
+fn a_node_that_regains_a_key_range_erases_its_own_write_without_a_new_actor_id() {
     let play = |mistake| {
         let mut store = new_store(mistake);
         while_down(&mut store, "c", |store| add(store, "a", "milk"));
 
-        // Move the cart away from node a, and then back. Node a copies it from node c, which has
-        // missed the milk.
+        // Move the cart away from node `a`, and then back. Node `a` then copies the cart from node
+        // `c`, which was down when the milk was added.
         switch_to(&mut store, ring_with_replicas(["b", "c", "d"]));
         switch_to(&mut store, ring_with_replicas(["a", "b", "d"]));
 
@@ -30,7 +30,7 @@ fn a_node_that_gets_a_range_back_erases_its_own_write_unless_it_has_a_new_actor(
 }
 
 #[test]
-fn a_node_that_joins_again_after_a_canceled_switch_also_needs_a_new_actor() {
+fn a_node_that_rejoins_after_a_canceled_ring_switch_needs_a_new_actor_id() {
     let play = |mistake| {
         let mut store = new_store(mistake);
         let ring = ring_with_replicas(["a", "b", "d"]);
@@ -49,7 +49,7 @@ fn a_node_that_joins_again_after_a_canceled_switch_also_needs_a_new_actor() {
 }
 
 #[test]
-fn a_node_that_is_restored_from_a_backup_hides_a_write_unless_it_is_replaced() {
+fn restoring_a_node_from_a_backup_hides_a_write_unless_the_node_is_replaced() {
     let play = |mistake| {
         let mut store = new_store(mistake);
         add(&mut store, "a", "milk");
@@ -68,7 +68,7 @@ fn a_node_that_is_restored_from_a_backup_hides_a_write_unless_it_is_replaced() {
 }
 
 #[test]
-fn a_coordinator_erases_its_previous_write_unless_it_writes_to_its_stored_set() {
+fn a_coordinator_erases_its_previous_write_unless_it_updates_the_stored_dvv_set() {
     let play = |mistake| {
         let mut store = new_store(mistake);
         add(&mut store, "a", "milk");
@@ -81,7 +81,7 @@ fn a_coordinator_erases_its_previous_write_unless_it_writes_to_its_stored_set() 
 }
 
 #[test]
-fn a_forged_context_swallows_a_later_write_unless_it_is_trimmed() {
+fn a_forged_context_hides_a_later_write_unless_the_context_is_trimmed() {
     let play = |mistake| {
         let mut store = new_store(mistake);
         let forged = VectorClock::from_iter([Dot::new(*store.server("c").actor.id(), 1_000)]);
@@ -97,7 +97,7 @@ fn a_forged_context_swallows_a_later_write_unless_it_is_trimmed() {
 }
 
 #[test]
-fn a_failed_write_takes_effect_twice_unless_its_retry_sends_the_same_set() {
+fn a_failed_write_takes_effect_twice_unless_the_retry_sends_the_same_dvv_set() {
     let play = |sends_the_same_set| {
         let mut store = new_store(None);
         store.quorum = Quorum::nrw(3, 2, 3).unwrap();
@@ -123,7 +123,7 @@ fn a_failed_write_takes_effect_twice_unless_its_retry_sends_the_same_set() {
 }
 
 #[test]
-fn a_client_with_old_rings_misses_a_write_unless_restarted_nodes_still_reject_it() {
+fn a_client_with_old_rings_misses_a_write_if_a_restart_forgets_the_ring_version() {
     let play = |mistake| {
         let mut store = new_store(mistake);
         let old_rings = store.rings.clone();

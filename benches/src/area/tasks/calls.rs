@@ -1,7 +1,7 @@
 //! Calls with a timeout, retries, and a circuit breaker, on tokio.
 //!
-//! The results are CPU time. The simulated server answers on the second poll, so that each call
-//! that reaches it has to set its timer.
+//! The results measure CPU time. The simulated server answers only on the second poll, so that each
+//! call that reaches the server has to register its timeout timer.
 
 use core::cell::Cell;
 use core::time::Duration;
@@ -38,8 +38,8 @@ pub(super) fn retried() -> Case {
 /// Measures an outage that has lasted long enough to open the breakers.
 ///
 /// By default, our breaker would open only after a second, and would soon probe the server. Here,
-/// it gets the failure rate and the open time of `recloser`, so that all contestants do the same
-/// work.
+/// we configure it with the same failure rate and open duration as the `recloser` crate, so that
+/// all compared crates do the same work.
 pub(super) fn failing() -> Case {
     let breaker = CircuitBreaker::builder().failure_rate(0.5).open_for(Duration::from_secs(30));
     let policy = policy(breaker);
@@ -54,7 +54,8 @@ pub(super) fn failing() -> Case {
     case.denied().into()
 }
 
-/// Measures calls while both sides count each call and record its latency in a histogram.
+/// Measures calls with metrics turned on: both voussoir and the other crates count each call, and
+/// record its latency in a histogram.
 pub(super) fn with_metrics() -> Case {
     recorder::install();
     let policy = options(CircuitBreaker::builder()).observer(observe::metrics("server"));
@@ -74,7 +75,8 @@ pub(super) fn with_metrics() -> Case {
     Timed::new("protected call with metrics", ours, vec![peer]).single().into()
 }
 
-/// Compares our policy with backon without a retry budget, which is how backon is often used.
+/// Compares our policy with a backon setup that has no retry budget, which is how backon is often
+/// used.
 pub(in crate::area) fn against_no_budget() -> Case {
     let ours = ours(policy(CircuitBreaker::builder()), |_| true);
     let peer = Contestant::calling("backon + recloser", with_recloser(None, |_| true));
@@ -84,8 +86,8 @@ pub(in crate::area) fn against_no_budget() -> Case {
 /// A function that decides, from an attempt's number, whether the attempt succeeds.
 type Succeeds = fn(u64) -> bool;
 
-/// Compares a policy with backon and a breaker. Our policy has a retry budget, so the peers get
-/// tower's.
+/// Compares our policy with backon combined with a circuit breaker crate. Our policy has a retry
+/// budget, so backon gets tower's `TpsBudget` to match.
 fn protected(name: &str, policy: Policy, succeeds: Succeeds) -> Timed {
     let budget = || Some(TpsBudget::default());
     let peers = vec![

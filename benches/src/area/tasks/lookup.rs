@@ -1,7 +1,7 @@
 //! A lookup in a cache, including the load of a missing value.
 //!
 //! We measure the time spent in the cache, and add a fixed time for each load. The result is the
-//! mean over all traces, with caches for 1%, 5%, and 10% of their keys.
+//! mean over all traces, and over cache sizes of 1%, 5%, and 10% of a trace's keys.
 
 use alloc::rc::Rc;
 use core::cell::LazyCell;

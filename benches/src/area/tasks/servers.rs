@@ -1,9 +1,9 @@
-//! Whole programs under load: the service of `benches/service`, and the gateway next to other
-//! proxies.
+//! Benchmarks of whole programs under load: the service in `benches/service`, and the gateway
+//! compared with other proxies.
 //!
-//! Cargo builds each program when its row is measured. Each proxy has one worker, and gets requests
-//! over 64 connections. It is allowed to keep more than 64 upstream connections open, because it
-//! would otherwise open new ones all the time.
+//! Cargo builds each program just before it is measured. Each proxy has one worker, and gets
+//! requests over 64 connections. We let the proxies keep more than 64 upstream connections open,
+//! because they would otherwise open new ones all the time.
 
 use std::fs;
 use std::net::SocketAddr;

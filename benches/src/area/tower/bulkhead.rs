@@ -2,8 +2,9 @@
 //!
 //! Our layer does two things that the others do not. It yields once, so that it sheds load even if
 //! handlers never await. It also stores its permit in the request's extensions, so that spawned
-//! work can keep it. The rows add these two costs to the peers one at a time. All rows but the last
-//! run without a runtime, so a yield only wakes the task.
+//! work can keep the permit. The first row compares it with plain `tower`, the second adds a yield
+//! to the competitors, and the third adds the extension too. All rows but the last run without a
+//! runtime, so a yield only wakes the task.
 
 use core::convert::Infallible;
 use std::sync::Arc;
@@ -62,8 +63,8 @@ pub(super) fn cases() -> Vec<Case> {
     ]
 }
 
-/// Answers a request. The request is reused, so this first removes its permit, which dropping the
-/// request would normally release.
+/// Answers a request. The benchmark reuses the request instead of dropping it, so this first
+/// removes the permit from the request's extensions to release the permit.
 fn handle<P: Send + Sync + 'static>(mut request: Request<Body>) -> Answer {
     request.extensions_mut().remove::<P>();
     answer(request)

@@ -1,6 +1,8 @@
-//! `PolicyLayer`, compared with tower's retries and timeout around the breaker of `recloser`.
+//! Compares `PolicyLayer` with a stack of tower's retry and timeout layers around `recloser`'s
+//! circuit breaker.
 //!
-//! Our layer does more work than the peer, because it also watches the request and response bodies.
+//! Our layer does more work than that stack, because it also watches the request and response
+//! bodies.
 
 use alloc::sync::Arc;
 use core::future::{Ready, ready};
@@ -39,7 +41,7 @@ pub(super) fn case() -> Case {
     Timed::new("policy layer", sending("voussoir", ours), peers).single().allocations().into()
 }
 
-/// Answers at the second poll, so that each call has to set its timer.
+/// Answers only at the second poll, so that each call has to start the timer for its timeout.
 async fn server<B>(_: Request<B>) -> io::Result<Response<Full<Bytes>>> {
     tokio::task::yield_now().await;
     Ok(Response::new("hello".into()))

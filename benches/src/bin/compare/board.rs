@@ -1,4 +1,4 @@
-//! The file that the scoreboard writes.
+//! The JSON file of results that the `scoreboard` program writes.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -13,7 +13,7 @@ pub(crate) struct Board {
     rows: Vec<Row>,
 }
 
-/// The fields of a row that the page needs.
+/// One benchmark result, with only the fields that `docs/COMPARE.md` needs.
 #[derive(Clone, Deserialize, Serialize)]
 pub(crate) struct Row {
     area: String,
@@ -26,8 +26,8 @@ pub(crate) struct Row {
 }
 
 impl Row {
-    /// Returns our cost divided by that of the best peer. Rates are inverted, so that a lower ratio
-    /// is better in every unit.
+    /// Returns our figure divided by the best competitor's figure. For a rate, the ratio is
+    /// inverted, so that lower is better in every unit.
     pub(crate) fn cost_ratio(&self) -> Option<f64> {
         let best = self.best.filter(|best| *best > 0.0)?;
         Some(if self.unit.is_rate() { best / self.ours } else { self.ours / best })
@@ -46,8 +46,8 @@ impl Board {
         self.rows.iter().find(|row| row.area == area && row.case == case)
     }
 
-    /// Updates each row that appears in `runs`, using the run with the median ratio. With an even
-    /// number of runs, it uses the worse of the middle two.
+    /// Updates each row that appears in `runs`, using the run with the median `cost_ratio`. With an
+    /// even number of runs, it uses the worse of the middle two.
     pub(crate) fn take_medians(&mut self, runs: &[Self]) {
         let mut by_name: BTreeMap<_, Vec<&Row>> = BTreeMap::new();
         for row in runs.iter().flat_map(|run| &run.rows) {
@@ -93,7 +93,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_run_with_the_median_ratio_counts() {
+    fn take_medians_keeps_the_run_with_the_median_cost_ratio() {
         let run = |(ours, best): (u32, u32)| -> Board {
             let row = serde_json::json!({
                 "area": "a", "case": "c", "unit": "ns/op", "ours": ours, "best": best, "peer": "p",

@@ -1,4 +1,5 @@
-//! Draws the ratios of all tables as bars on a logarithmic scale.
+//! Draws a bar chart of all benchmark results on a logarithmic scale. Each bar shows voussoir's
+//! time or memory divided by that of the best other crate.
 
 use std::fmt::Write as _;
 
@@ -9,10 +10,10 @@ use crate::page::Table;
 const LINE_HEIGHT: f64 = 15.0;
 const TOP: f64 = 40.0;
 const END_OF_LABELS: f64 = 364.0;
-/// The x position of the ratio 1. `OCTAVE` is the width of a factor of 2.
+/// The x position that stands for a ratio of 1. Each doubling of the ratio adds `OCTAVE` to it.
 const CENTER: f64 = 494.0;
 const OCTAVE: f64 = 31.0;
-/// The length at which bars are cut off, in factors of 2.
+/// The length at which bars are cut off, in doublings. Three doublings are a ratio of 8 or 1/8.
 const MAX_OCTAVES: f64 = 3.0;
 
 pub(crate) fn draw(tables: &[Table<'_>]) -> String {

@@ -5,8 +5,8 @@
 //! cargo run --release -p voussoir-benches --bin compare -- 1.json 2.json  # after new runs of `scoreboard --json`
 //! ```
 //!
-//! If you pass result files, the program first updates each stored row that they contain, using the
-//! run with the median ratio.
+//! If you pass result files, the program first updates the rows of `docs/scoreboard.json` that
+//! appear in those files. For each row, it uses the run with the median ratio.
 
 mod board;
 mod chart;
@@ -22,8 +22,8 @@ use self::board::Board;
 const BOARD: &str = "docs/scoreboard.json";
 const PAGE: &str = "docs/COMPARE.md";
 const CHART: &str = "docs/compare.svg";
-/// The file with the chart as a data URL. Rustdoc does not copy image files, so its version of the
-/// page has to embed the chart.
+/// The file that holds the chart as a data URL. Rustdoc does not copy image files, so the rustdoc
+/// version of `docs/COMPARE.md` has to embed the chart.
 const CHART_FOR_RUSTDOC: &str = "src/rustdoc-chart.txt";
 
 fn main() -> ExitCode {
@@ -67,7 +67,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_page_shows_the_stored_figures() {
+    fn the_comparison_page_and_chart_match_the_stored_benchmark_results() {
         let board = Board::read(&in_repository(BOARD)).unwrap();
         for (file, content) in files(&board).unwrap() {
             let stored = fs::read_to_string(in_repository(file)).unwrap();

@@ -1,4 +1,5 @@
-//! Fills the tables of the page. A comment in front of each table says what it shows:
+//! Fills in the benchmark tables of a Markdown page. A comment in front of each table says what the
+//! table shows:
 //!
 //! ```text
 //! <!-- scoreboard: TITLE IN THE CHART
@@ -23,7 +24,8 @@ pub(crate) struct Line<'a> {
     pub(crate) row: &'a Row,
 }
 
-/// Returns the page with the figures of `board`, and its tables.
+/// Fills the tables in `page` with the figures from `board`. Returns the new text of the page, and
+/// the tables.
 pub(crate) fn fill<'a>(page: &str, board: &'a Board) -> Result<(String, Vec<Table<'a>>), String> {
     let mut filled = String::new();
     let mut tables = Vec::new();

@@ -11,7 +11,8 @@ const CALLS_PER_SECOND: u64 = 20;
 /// The second in which the service starts to fail, and the one in which it recovers.
 const OUTAGE: (u64, u64) = (15, 40);
 
-/// The number of calls in one second by result, and the state after each call.
+/// One second of the simulation: how many calls succeeded, failed, or were refused, and the
+/// breaker's state after each call.
 #[derive(Default)]
 struct Second {
     succeeded: u64,

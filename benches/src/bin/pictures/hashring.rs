@@ -1,4 +1,5 @@
-//! Shows how evenly placements spread keys, and how many keys move when a node joins.
+//! Shows how evenly the consistent hashing algorithms spread keys, and how many keys move when a
+//! node joins.
 
 use std::fmt::Write as _;
 
@@ -18,7 +19,8 @@ fn servers(nodes: u32) -> impl Iterator<Item = String> {
     (0..nodes).map(|node| format!("node-{node:04}:80"))
 }
 
-/// The number of rings, each with different node names, that are averaged for each point on a line.
+/// The number of rings that are averaged for each point in the chart. Each ring has different node
+/// names.
 const RINGS: u64 = 100;
 
 const VNODES: [u32; 9] = [10, 25, 50, 100, 160, 250, 400, 640, 1000];
@@ -36,7 +38,7 @@ fn max_load(nodes: u32, vnodes: u32) -> (f64, f64) {
     (loads.iter().sum::<f64>() / RINGS as f64, loads[RINGS as usize * 99 / 100 - 1])
 }
 
-/// Draws the highest load by the number of virtual nodes.
+/// Plots the load of the busiest node against the number of virtual nodes.
 fn balance() -> String {
     const TOP: f64 = 2.0;
     let x = |vnodes: u32| 60.0 + (f64::from(vnodes) / 10.0).log10() / 2.0 * 550.0;
@@ -101,8 +103,8 @@ fn balance() -> String {
 
 const KEYS: u32 = 1_000_000;
 
-/// Returns the share of keys that move to the eleventh node, and the share that moves between the
-/// others.
+/// Returns two fractions for when an eleventh node joins: the keys that move to the new node, and
+/// the keys that move between the ten old nodes.
 fn shares<'a>(
     before: impl Fn(u64) -> Option<&'a str>,
     after: impl Fn(u64) -> Option<&'a str>,
@@ -123,7 +125,7 @@ fn shares<'a>(
 }
 
 /// Draws a bar for each algorithm: filled for keys that move to the new node, and outlined for keys
-/// that move between the others.
+/// that move between the old nodes.
 fn movement() -> String {
     const ROW: f64 = 26.0;
     const FILLED: &str = "fill-opacity=\"0.6\"";

@@ -82,7 +82,7 @@ fn clock(nanos: u64) -> u64 {
 /// The results of one caller that requests ids repeatedly.
 #[derive(Default)]
 struct Run {
-    /// The time at which each id was made, and the time that it contains.
+    /// For each id, the time at which it was made, and the timestamp inside the id.
     made: Vec<(f64, f64)>,
     rejected: Vec<f64>,
 }
@@ -111,7 +111,8 @@ fn simulate(strategy: ClockStrategy) -> Run {
                 run.made.push((millis(at), millis(time) + sequence / 4.0));
             }
             Err(error) => match (strategy, error.retry_after()) {
-                // Skip ahead by `retry_after`, which is how long `next` would wait.
+                // Advance the simulated time by `retry_after`, which is how long `Snowflake::next`
+                // would wait with the `Wait` strategy.
                 (ClockStrategy::Wait { at_most }, Some(wait)) if wait <= at_most => {
                     at += wait.as_nanos() as u64;
                     continue;

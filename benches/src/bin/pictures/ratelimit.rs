@@ -1,4 +1,4 @@
-//! Compares the algorithms with the same requests.
+//! Draws pictures that compare how the rate limiting algorithms treat the same requests.
 
 use std::fmt::Write as _;
 use std::time::Duration;
@@ -60,8 +60,7 @@ fn five() -> String {
     const SECOND: Duration = Duration::from_secs(1);
 
     let mut requests: Vec<u64> = (0..16).map(|quarter| quarter * 250 + 3).collect();
-    // Add two bursts on either side of a second's boundary, and one in the middle of another
-    // second.
+    // Add one burst just before the 1 s mark, one just after it, and one at 2.5 s.
     for (at, count) in [(910, 12), (1_060, 12), (2_500, 15)] {
         requests.extend((0..count).map(|request| at + request));
     }
@@ -126,7 +125,7 @@ fn poisson(load: f64) -> Vec<Nanos> {
     (0..20_000).map(|_| next()).collect()
 }
 
-/// Draws how far the algorithms with windows exceed their limit.
+/// Draws how far the fixed window, the sliding counter, and the sliding log exceed their limit.
 fn error() -> String {
     const LOADS: [f64; 11] = [0.5, 0.6, 0.7, 0.8, 0.9, 1.0, 1.2, 1.5, 2.0, 2.5, 3.0];
 

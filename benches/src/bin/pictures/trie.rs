@@ -1,4 +1,4 @@
-//! Shows the time of completions by the length of the prefix, as measured by the scoreboard.
+//! Draws a chart of autocomplete latency by prefix length, from the scoreboard's measurements.
 
 use std::fmt::Write as _;
 
@@ -7,7 +7,7 @@ use voussoir_benches::svg::Picture;
 
 use super::File;
 
-/// The contestants to show, each with the dash pattern of its line.
+/// The implementations to show, each with the dash pattern of its line.
 const SHOWN: [(&str, &str); 5] = [
     ("voussoir", ""),
     ("weighted_trie", "2 3"),

@@ -23,8 +23,8 @@ pub(crate) fn builder(algorithm: Algorithm, count: usize) -> BalancerBuilder<usi
     Balancer::builder(algorithm).backends(weighted(&vec![1; count]))
 }
 
-/// Makes `picks` picks and returns their ids, joined into one string. Each call ends without an
-/// outcome before the next one begins.
+/// Picks a backend `picks` times, and returns the backends' ids joined into one string. Each call
+/// ends before the next one begins, without reporting a success or a failure.
 pub(crate) fn picked<T>(balancer: &Balancer<T>, picks: usize) -> String {
     let next = |_| {
         let pick = balancer.pick().expect("a backend is available");
@@ -51,8 +51,8 @@ pub(crate) fn assert_share(count: u64, picks: u64, share: f64) {
     assert!(is_close, "{count} of {picks}, expected {mean} ± {deviation}");
 }
 
-/// Calls `pick` `picks` times, and asserts that each backend gets its entry in `shares`. Each call
-/// ends without an outcome.
+/// Calls `pick` `picks` times, and asserts that backend `i` gets about the fraction `shares[i]` of
+/// the calls. Each call ends without reporting a success or a failure.
 #[track_caller]
 pub(crate) fn assert_shares(picks: u64, shares: &[f64], mut pick: impl FnMut() -> Pick<usize>) {
     let mut counts = vec![0; shares.len()];

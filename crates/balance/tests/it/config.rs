@@ -49,7 +49,7 @@ fn algorithm_names_round_trip_and_the_parse_error_lists_them() {
 }
 
 #[test]
-fn the_error_for_a_foreign_algorithm_name_suggests_our_equivalent() {
+fn the_error_for_another_balancers_algorithm_name_suggests_our_equivalent() {
     for (name, hint) in [
         ("weighted_round_robin", "round_robin, which honors weights"),
         ("weighted_random", "random, which honors weights"),
@@ -98,7 +98,7 @@ mod files {
     "#;
 
     #[test]
-    fn a_balancer_can_be_read_from_a_file() {
+    fn a_balancer_can_be_built_from_a_toml_config() {
         let Upstream { balancer: config, backends } = toml::from_str(FILE).expect("valid");
         let balancer = config.clone().backends(backends).build().expect("valid");
         assert_eq!(balancer.pick().expect("a is available").value(), "10.0.0.1:80");
@@ -114,7 +114,7 @@ mod files {
     }
 
     #[test]
-    fn mistakes_in_a_file_are_errors() {
+    fn typos_and_invalid_values_in_a_config_file_are_errors() {
         for (from, to) in [
             ("peak_ewma", "best"),
             ("panic_below", "panic_blow"),

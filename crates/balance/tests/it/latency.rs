@@ -37,7 +37,7 @@ fn latency_is_exact_with_a_coarse_clock() {
 }
 
 #[test]
-fn the_mean_rises_immediately_and_recovers_with_a_time_constant_of_10_s() {
+fn the_mean_latency_rises_immediately_and_decays_with_a_time_constant_of_10_s() {
     let left = 100.0 / E;
 
     // After a success that took 100 ms, a second call ends 10 s later. Each case gives that call's
@@ -73,7 +73,8 @@ fn the_lower_product_of_latency_and_calls_in_flight_wins() {
     pick_at(&balancer, "0").report(Outcome::Success, latencies[0]);
     pick_at(&balancer, "1").report(Outcome::Success, latencies[1]);
 
-    // The two costs would first be equal after 45 calls, so stop before that tie.
+    // A backend's cost is its latency times (calls in flight + 1). The two costs would first be
+    // equal after 45 calls, so stop before that tie.
     let mut in_flight = [0_u32; 2];
     let mut held = Vec::new();
     for _ in 0..40 {

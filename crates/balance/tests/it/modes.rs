@@ -1,5 +1,6 @@
-//! Some modes override the algorithm or the preference for the local zone. Each mode must be
-//! reported once when it begins, and once when it ends.
+//! A balancer can enter a mode that overrides its usual choice: all backends take turns while most
+//! calls fail, or calls spill over to other zones. Each mode must be reported once when it begins,
+//! and once when it ends.
 
 use std::time::Duration;
 
@@ -25,7 +26,8 @@ fn traffic(balancer: &Balancer<usize>, clock: &ManualClock, seconds: u32, failur
     }
 }
 
-/// Returns the events about modes, leaving out those about a single backend.
+/// Takes the events that report a change of the balancer's mode, and discards those about a single
+/// backend.
 fn modes(events: &Events) -> Vec<String> {
     events.take().into_iter().filter(|event| !event.starts_with('`')).collect()
 }
@@ -33,7 +35,7 @@ fn modes(events: &Events) -> Vec<String> {
 /// With 60% failures, the success rates keep crossing the threshold, which must not produce an
 /// event each time.
 #[test]
-fn failures_on_all_backends_are_reported_once() {
+fn the_all_backends_failing_mode_is_reported_once_instead_of_flapping() {
     for percent in [60, 100] {
         let (builder, clock, events) = observed(3);
         let balancer = builder.build().expect("valid");

@@ -20,8 +20,8 @@ fn cause_events(observer: impl Fn(&BalancerEvent) + Send + Sync + 'static) {
     check(&balancer, "1", "FFFSS");
 }
 
-/// Makes all calls fail, so that they first spill over to the other zone, and then fail on all
-/// backends.
+/// Fails 20 calls in a row. The balancer first spills calls over to the other zone, and then
+/// reports that all backends are failing.
 fn cause_modes(observer: impl Fn(&BalancerEvent) + Send + Sync + 'static) {
     let balancer = two_zones().0.observer(observer).build().expect("valid");
     (0..20).for_each(|_| balancer.pick().expect("a backend").failure());
@@ -67,7 +67,7 @@ mod metrics_adapter {
     }
 
     #[test]
-    fn each_mode_has_a_gauge() {
+    fn zone_spillover_and_the_all_failing_mode_each_set_a_gauge() {
         let recorder = Values::default();
         metrics::with_local_recorder(&recorder, || {
             super::cause_modes(voussoir_balance::observe::metrics("shop"));
@@ -80,7 +80,7 @@ mod metrics_adapter {
     }
 
     #[test]
-    fn events_are_counted_by_balancer() {
+    fn events_are_counted_in_metrics_labeled_with_the_balancers_name() {
         let recorder = Values::default();
         metrics::with_local_recorder(&recorder, || {
             super::cause_events(voussoir_balance::observe::metrics("shop"));
@@ -98,7 +98,8 @@ mod metrics_adapter {
                 "Key(balance_ejections_total, [balancer = shop]) 1",
                 "Key(balance_health_changes_total, [balancer = shop, to = healthy]) 1",
                 "Key(balance_health_changes_total, [balancer = shop, to = unhealthy]) 2",
-                // Panic mode began and ended, so the gauge is back at 0.0, whose bits print as 0.
+                // Panic mode began and ended, so the gauge is back at 0.0. The recorder prints a
+                // gauge's `f64` bits as an integer, which is 0 here.
                 "Key(balance_panic, [balancer = shop]) 0",
                 "Key(balance_returns_total, [balancer = shop]) 1",
             ]
@@ -111,7 +112,7 @@ mod tracing_adapter {
     use test_support::capture_logs;
 
     #[test]
-    fn each_mode_is_logged() {
+    fn zone_spillover_and_the_all_failing_mode_are_logged() {
         let lines = capture_logs("voussoir::balance", || {
             super::cause_modes(voussoir_balance::observe::tracing("shop"));
         });

@@ -60,7 +60,7 @@ fn for_each_algorithm_and_seed(mut test: impl FnMut(Algorithm, u64)) {
 }
 
 #[test]
-fn a_wrong_ejection_rejects_no_call_and_ends_within_15_s() {
+fn ejecting_a_healthy_backend_rejects_no_call_and_is_undone_within_15_s() {
     for_each_algorithm_and_seed(|algorithm, seed| {
         for (seconds, bad_percent) in [(0, 0), (5, 100), (60, 30), (60, 60), (60, 100)] {
             let clock = ManualClock::new();
@@ -100,7 +100,8 @@ fn one_broken_backend_of_three_fails_at_most_2_percent_of_the_calls() {
             let balancer = builder(algorithm, 3).clock(&clock).build().expect("valid");
             traffic(&balancer, &clock, 20, 5, |_| GOOD);
 
-            // Start counting 5 s after the first call has failed.
+            // Let the fault run until 5 s after the first call has failed, and only then count the
+            // failures.
             let serve = |index| if index == 0 { fault } else { GOOD };
             traffic(&balancer, &clock, 20, 5 + fault.1.as_secs() as u32, serve);
             let failed = traffic(&balancer, &clock, 20, 60, serve);

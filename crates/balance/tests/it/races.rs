@@ -1,4 +1,5 @@
-//! A pick that overlaps with a change behaves as if it came before that change, or after it.
+//! Tests that a pick that overlaps with a change to the backends behaves as if it ran entirely
+//! before or entirely after that change.
 //!
 //! Real threads rarely hit the short window between choosing a backend and starting its call. These
 //! tests therefore make the change from inside the iterator or closure that the pick calls.
@@ -80,7 +81,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(scaled(1_000) as u32))]
 
     #[test]
-    fn a_change_during_an_ordered_pick_hides_no_candidate(
+    fn pick_ordered_during_a_backend_change_returns_the_old_or_the_new_result(
         states in states(),
         candidates in subsequence(IDS, 1..=IDS.len()).prop_shuffle(),
         change in change(),
@@ -98,7 +99,7 @@ proptest! {
     }
 
     #[test]
-    fn a_change_during_a_filtered_pick_hides_no_backend(
+    fn pick_if_succeeds_during_a_backend_change_if_it_succeeds_before_and_after(
         algorithm in select(Algorithm::ALL),
         states in states(),
         accepted in subsequence(IDS, 1..=IDS.len()),

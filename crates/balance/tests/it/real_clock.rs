@@ -1,4 +1,5 @@
-//! Tests the lock-free path for successes, with real threads and the operating system's clocks.
+//! Tests how the balancer records successful calls without a lock, using real threads and the
+//! operating system's clocks.
 
 use std::thread;
 
@@ -35,7 +36,8 @@ fn each_call_counts_once_and_exactly_five_failures_eject_a_busy_backend() {
             scope.spawn(|| (0..CALLS).for_each(|_| pick_at(&balancer, "b").success()));
         }
 
-        // Each success must make up for one failure, even if both fall in the same clock tick.
+        // Each success must cancel out the failure before it, so that backend `a` is not ejected,
+        // even if both fall in the same clock tick.
         for _ in 0..1_000 {
             pick_at(&balancer, "a").failure();
             pick_at(&balancer, "a").success();
@@ -49,7 +51,7 @@ fn each_call_counts_once_and_exactly_five_failures_eject_a_busy_backend() {
 }
 
 #[test]
-fn a_caller_that_has_waited_for_retry_after_gets_the_probe() {
+fn a_caller_that_has_waited_for_retry_after_may_probe_the_ejected_backend() {
     let work = || {
         let balancer = balancer();
         (0..5).for_each(|_| pick_at(&balancer, "a").failure());

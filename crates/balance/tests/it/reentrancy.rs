@@ -1,4 +1,5 @@
-//! The balancer holds no lock while it calls user code, so that code can use the balancer.
+//! Checks that user code, such as an observer, can call back into the balancer. This works because
+//! the balancer holds no lock while it calls user code.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, Mutex, OnceLock};
@@ -92,7 +93,7 @@ fn a_pick_if_closure_may_use_the_balancer_and_panic() {
 /// A backend's value, such as a connection pool, is dropped once the backend has been removed and
 /// its last call has ended.
 #[test]
-fn the_destructor_of_a_value_may_use_the_balancer() {
+fn the_destructor_of_a_backends_value_may_use_the_balancer() {
     struct Value(Arc<Mutex<Option<Balancer<Self>>>>);
 
     impl Drop for Value {
@@ -132,7 +133,7 @@ fn the_destructor_of_a_value_may_use_the_balancer() {
 }
 
 #[test]
-fn a_panic_in_the_destructor_of_a_value_harms_nothing() {
+fn a_panic_in_the_destructor_of_a_backends_value_leaves_the_balancer_usable() {
     struct Value;
 
     impl Drop for Value {

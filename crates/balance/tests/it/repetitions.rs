@@ -1,5 +1,5 @@
-//! Repeated successes within one clock tick skip their backend's lock. This shortcut must not
-//! change which backends are ejected.
+//! When a backend has several successes at the same clock reading, the balancer records the repeats
+//! without taking the backend's lock. This shortcut must not change which backends are ejected.
 
 use std::time::Duration;
 
@@ -20,8 +20,9 @@ fn history(bursts: &[Burst], step: Duration) -> Vec<String> {
 
     for &(backend, outcome, calls) in bursts {
         for _ in 0..calls {
-            // Use a new key for each call, so that every failure counts. The backend is the only
-            // real candidate, so it gets the call even while it is ejected.
+            // Make each call look like it is for a new key, so that every failure counts. The
+            // second candidate does that, but names no backend, so `backend` gets the call even
+            // while it is ejected.
             let candidates = [backend.to_string(), format!("key {}", history.len())];
             balancer.pick_ordered(candidates).expect("healthy").finish(outcome);
 
@@ -44,7 +45,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
     #[test]
-    fn ejections_are_the_same_as_if_each_call_had_its_own_tick(
+    fn ejections_are_the_same_whether_or_not_the_clock_advances_between_calls(
         bursts in prop::collection::vec(burst(), 1..20),
     ) {
         prop_assert_eq!(

@@ -40,7 +40,7 @@ fn counting(count: u32) -> impl Iterator<Item = Backend<AtomicU64>> {
 fn make_calls(balancer: &Balancer<AtomicU64>) {
     let picks = [
         balancer.pick(),
-        // All backends except `1` might be ejected, so fall back to a plain pick.
+        // `pick_if` fails if all backends except `1` are ejected, so fall back to `pick`.
         balancer.pick_if(|other| other.id() != "1").or_else(|_| balancer.pick()),
         balancer.pick(),
         balancer.pick_ordered(["1", "0", "2", "3", "4", "new"]),
@@ -54,7 +54,7 @@ fn make_calls(balancer: &Balancer<AtomicU64>) {
 }
 
 #[test]
-fn every_call_is_counted_once_while_everything_changes() {
+fn every_call_is_counted_once_while_the_backends_change() {
     for &algorithm in Algorithm::ALL {
         let clock = ManualClock::new();
         let policy = EjectionOptions::default().failures(2);
@@ -143,7 +143,7 @@ fn a_drained_idle_backend_gets_no_more_calls() {
 }
 
 #[test]
-fn each_change_of_health_is_one_event() {
+fn each_change_of_a_backends_health_emits_exactly_one_event() {
     let unhealthy = AtomicU64::new(0);
     let healthy = AtomicU64::new(0);
     let counts: &'static [AtomicU64; 2] = Box::leak(Box::new([unhealthy, healthy]));
@@ -188,7 +188,8 @@ fn only_one_thread_sends_a_probe_that_is_due() {
                     }
                     barrier.wait();
                     for _ in 0..20 {
-                        // Dropping the probe counts as a failure.
+                        // This pick is a probe of the ejected backend. Dropping it without an
+                        // outcome counts as a failure.
                         drop(balancer.pick_if(|backend| backend.id() == "0"));
                     }
                 }
@@ -201,11 +202,11 @@ fn only_one_thread_sends_a_probe_that_is_due() {
 /// The set of broken backends keeps changing, and ranges from none to all of them. The weights keep
 /// changing, too.
 #[test]
-fn ejections_stay_consistent_under_threads_and_end_after_the_fault() {
+fn concurrent_ejections_stay_consistent_and_end_when_the_backends_recover() {
     const BACKENDS: usize = 5;
 
     for &algorithm in Algorithm::ALL {
-        // For each backend, the number of ejections and the number of returns.
+        // For each backend, count the `Ejected` events and the `Returned` events.
         let events = Arc::new([(); BACKENDS].map(|()| [AtomicU64::new(0), AtomicU64::new(0)]));
         let counts = Arc::clone(&events);
         let observer = move |event: &BalancerEvent| {

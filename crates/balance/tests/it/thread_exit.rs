@@ -49,8 +49,9 @@ fn a_pick_in_the_destructor_of_a_thread_local_does_not_abort() {
 
     for _ in 0..3 {
         let thread = thread::spawn(|| {
-            // Thread-locals are destroyed in an unspecified order, so initialize ours before the
-            // first pick here, and after it in the next thread.
+            // Thread-locals are destroyed in an unspecified order, so try both orders. This thread
+            // initializes `PICK_ON_DROP` before its first pick, and the next thread does so
+            // afterward.
             PICK_ON_DROP.with(|_| ());
             pick_from_all();
         });

@@ -1,4 +1,4 @@
-//! Delays, and their string form.
+//! Tests the delays that a `Backoff` produces, and how it is parsed from and formatted as a string.
 
 use std::collections::HashSet;
 use std::time::Duration;
@@ -30,10 +30,11 @@ fn a_parsed_backoff_gives_the_expected_delays() {
     }
 }
 
-/// Jitter must also apply at the cap. In agenda#1748, half of all clients waited for exactly the
-/// cap, and so retried at the same moment.
+/// Jitter must neither exceed the cap, as it did in agenda/agenda#1748, nor vanish there. If
+/// symmetric jitter is simply clamped to the cap, half of all clients wait for exactly the cap, and
+/// so retry at the same moment.
 #[test]
-fn delays_and_open_times_vary_at_the_cap_and_never_exceed_it() {
+fn delays_and_breaker_open_times_keep_their_jitter_at_the_cap_without_exceeding_the_cap() {
     let backoff = Backoff::exponential(100 * SECOND).cap(10 * SECOND).jitter();
     let open_time = |_| {
         let breaker = CircuitBreaker::builder().consecutive_failures(1).open_for(backoff.clone());

@@ -201,7 +201,8 @@ impl World {
     fn settle(&mut self) {
         self.poll_woken_calls();
         if self.has_neglected_a_call {
-            // Each round lets the reservation of at least one unpolled call expire.
+            // The bulkhead reserves permits for waiting calls, even ones that are never polled.
+            // Each round advances the clock so that at least one such reservation expires.
             for _ in 0..self.calls.len() {
                 if self.eligible_call().is_some() {
                     self.clock.advance(SECOND);
@@ -215,8 +216,9 @@ impl World {
         }
     }
 
-    /// Returns the client of a waiting call that the documented rules entitle to a free permit,
-    /// even if its key counts as slow.
+    /// Returns the client of a waiting call that should get a free permit under the bulkhead's
+    /// documented rules, if there is one. It assumes the strictest case, in which the bulkhead
+    /// treats the call's key as slow.
     fn eligible_call(&self) -> Option<Client> {
         let free = self.bulkhead.available();
         let headroom = (self.bulkhead.limit() / 5).max(1);

@@ -65,7 +65,7 @@ async fn a_mutable_client_is_retried_with_borrowed_arguments() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_retry_loop_takes_a_classifier_and_starts_a_new_call_after_its_end() {
+async fn a_retry_loop_takes_a_classifier_and_can_be_reused_after_a_call_ends() {
     let task = tokio::spawn(async {
         let path = String::from("/");
         let mut client = Client::default();
@@ -184,7 +184,7 @@ async fn each_kind_of_error_can_be_returned_with_a_question_mark() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn plain_retries_have_no_timeout_and_return_the_error_of_the_work() {
+async fn a_retry_without_a_policy_has_no_timeout_and_returns_the_last_error() {
     let start = Instant::now();
     let task = tokio::spawn(async {
         let retry = Retry::new(Backoff::exponential(SECOND)).max_attempts(10);
@@ -201,9 +201,9 @@ async fn plain_retries_have_no_timeout_and_return_the_error_of_the_work() {
 }
 
 #[test]
-fn plain_retries_ask_the_condition_before_each_retry() {
-    // Each case gives `max_attempts`, the number of the attempt that succeeds, the number of the
-    // attempt whose error is not retried, and the expected result.
+fn retry_call_if_checks_the_condition_before_each_retry() {
+    // Each case has four values: `max_attempts`, which attempt succeeds (`good`), which attempt's
+    // error is not retried (`last`), and the expected result.
     for (max_attempts, good, last, expected) in [
         (3, 2, 9, Ok(2)),
         (3, 9, 9, Err(3)),
@@ -227,7 +227,7 @@ fn plain_retries_ask_the_condition_before_each_retry() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_plain_retry_waits_as_long_as_its_closure_says() {
+async fn retry_call_async_if_waits_for_the_delay_that_the_closure_returns() {
     let start = tokio::time::Instant::now();
     let mut asked_waits = [Some(7 * SECOND), Some(Duration::ZERO), None].into_iter();
     let mut times = Vec::new();

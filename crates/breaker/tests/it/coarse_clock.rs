@@ -1,5 +1,5 @@
-//! Compares a breaker whose coarse clock has the maximum lag with a breaker that has an exact
-//! clock.
+//! Compares two breakers: one with an exact clock, and one with a coarse clock that lags as far
+//! behind as it is allowed to.
 
 use std::time::Duration;
 
@@ -34,8 +34,8 @@ proptest! {
             let outcome = if is_success { Outcome::Success } else { Outcome::Failure };
 
             for _ in 0..calls {
-                // `stats` takes the lock, which keeps the exact breaker off its lock-free path, so
-                // that every outcome goes through the full rules.
+                // Call `stats` only because it takes the breaker's lock. That keeps `exact` off its
+                // lock-free fast path, so that its state machine handles every outcome.
                 exact.stats();
 
                 match (exact.try_acquire(), lagging.try_acquire()) {
@@ -53,8 +53,8 @@ proptest! {
             }
         }
 
-        // Leave `usual_gap` out of the comparison. It is computed from the coarse times of the
-        // successes, so it can differ.
+        // Leave `usual_gap` out of the comparison. `lagging` computes that statistic from the
+        // coarse timestamps of successful calls, so the two breakers can disagree about it.
         let mut stats = lagging.stats();
         stats.usual_gap = exact.stats().usual_gap;
         prop_assert_eq!(stats, exact.stats());
@@ -62,7 +62,7 @@ proptest! {
 }
 
 #[test]
-fn a_window_that_is_shorter_than_a_tick_keeps_its_successes() {
+fn successes_count_even_if_the_failure_rate_window_is_shorter_than_a_clock_tick() {
     let clock = ManualClock::new();
     let options = CircuitBreaker::builder().failure_rate(0.5).min_calls(1).window(10 * MS);
     let breaker = options.clock(coarse(&clock)).build().unwrap();
@@ -91,7 +91,7 @@ fn would_admit_and_try_acquire_agree_after_the_clock_was_set_back() {
 }
 
 #[test]
-fn the_success_of_a_probe_does_not_shorten_its_round() {
+fn a_successful_probe_does_not_shorten_the_retry_after_of_a_half_open_breaker() {
     let clock = ManualClock::new();
     let options = CircuitBreaker::builder().failure_rate(0.5).min_calls(1).half_open_calls(2);
     let breaker = options.open_for(SECOND).clock(coarse(&clock)).build().unwrap();

@@ -33,7 +33,8 @@ pub(crate) fn trip(breaker: &CircuitBreaker, clock: &ManualClock) {
     panic!("the breaker does not open");
 }
 
-/// Opens the breaker, and waits until the next call is a probe.
+/// Opens the breaker, and advances the clock until the breaker will let the next call through as a
+/// probe.
 pub(crate) fn trip_and_wait(breaker: &CircuitBreaker, clock: &ManualClock) {
     trip(breaker, clock);
     let open = breaker.try_acquire().expect_err("open");

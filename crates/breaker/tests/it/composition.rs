@@ -1,5 +1,6 @@
-//! Futures that are held without being polled, dropped at random, or mixed with threads. In each
-//! case, a call must only wait while the resource that it needs is busy.
+//! Tests calls whose futures are held without being polled or are dropped at random, and async
+//! calls that compete with blocking threads. In each case, a call may wait only while the resource
+//! that it needs is busy.
 
 use std::future::{Future, poll_fn};
 use std::pin::pin;
@@ -38,7 +39,7 @@ async fn progresses<F: Future>(future: F) -> F::Output {
 /// This simulates a crawler that fetches ten pages at a time, and follows a link from each page in
 /// the body of its loop. While the body waits, nobody polls the ten buffered futures.
 #[tokio::test(start_paused = true)]
-async fn buffered_calls_do_not_block_the_body_of_the_loop() {
+async fn unpolled_calls_in_buffer_unordered_do_not_block_a_call_in_the_loop_body() {
     for limit in [1, 3] {
         let pool = pool(limit);
         let pages = iter(0..50).map(|_| work(&pool)).buffer_unordered(10);
@@ -59,7 +60,7 @@ async fn buffered_calls_do_not_block_the_body_of_the_loop() {
 
 /// This is a regression test. Each waiting call used to start a timer every 10 ms.
 #[tokio::test(start_paused = true)]
-async fn waiting_calls_start_few_timers() {
+async fn calls_that_wait_for_a_bulkhead_start_few_timers() {
     static TIMERS: AtomicU32 = AtomicU32::new(0);
     let counted = |time| {
         TIMERS.fetch_add(u32::from(time < Duration::MAX), Ordering::Relaxed);
@@ -80,7 +81,7 @@ async fn waiting_calls_start_few_timers() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_other_branch_of_a_select_does_not_wait_for_a_held_future() {
+async fn an_unpolled_future_left_over_from_a_select_does_not_block_the_next_call() {
     let pool = pool(1);
     let running = acquire(&pool).await;
     let mut held = pin!(work(&pool));
@@ -141,7 +142,7 @@ async fn unpolled_futures_cause_few_extra_polls_for_other_calls() {
 /// This is a regression test. Calls that were waiting for the bulkhead used to reach the server
 /// even after its breaker had opened.
 #[tokio::test(start_paused = true)]
-async fn waiting_calls_notice_that_the_breaker_opened() {
+async fn calls_queued_for_the_bulkhead_notice_that_the_breaker_opened() {
     let breaker = CircuitBreaker::builder().consecutive_failures(1);
     let policy = Policy::builder().timeout(Duration::from_secs(30)).breaker(breaker);
     let policy =
@@ -161,14 +162,14 @@ async fn waiting_calls_notice_that_the_breaker_opened() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn joined_calls_and_rarely_polled_calls_all_end() {
+async fn joined_and_rarely_polled_bulkhead_calls_finish_without_deadlock() {
     let pool = pool(2);
     progresses(async { tokio::join!(work(&pool), work(&pool), work(&pool), work(&pool)) }).await;
 
     let mut rare: FuturesUnordered<_> = (0..20).map(|_| work(&pool)).collect();
     progresses(async {
         while rare.next().await.is_some() {
-            // Other tasks work while these futures are not polled.
+            // While these tasks use the bulkhead, nobody polls the futures in `rare`.
             let others = (0..5).map(|_| {
                 let pool = pool.clone();
                 tokio::spawn(async move { work(&pool).await })
@@ -288,10 +289,10 @@ fn threads_and_tasks_share_a_bulkhead() {
     assert_eq!((pool.available(), pool.waiting()), (2, 0));
 }
 
-/// This test runs in real time. The breaker stays open for an hour, so the calls can only finish if
-/// they notice the reset.
+/// This test runs in real time. The breaker would stay open for an hour, so the waiting calls can
+/// only finish if they notice that the test resets the breaker.
 #[test]
-fn threads_and_tasks_wait_for_one_breaker() {
+fn a_reset_wakes_the_threads_and_tasks_that_wait_for_an_open_breaker() {
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(1)
         .enable_time()

@@ -27,7 +27,7 @@ fn chain(error: &(dyn Error + 'static)) -> Vec<String> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_chain_of_each_error_names_each_cause_once() {
+async fn the_source_chain_of_each_error_names_each_cause_once() {
     let plain = Policy::builder().timeout(30 * SECOND).build().unwrap();
     let retrying = Policy::builder()
         .timeout(30 * SECOND)
@@ -79,7 +79,7 @@ async fn the_chain_of_each_error_names_each_cause_once() {
 
 #[cfg(feature = "ratelimit")]
 #[test]
-fn the_chain_of_a_rate_limited_call_has_one_error() {
+fn the_error_of_a_rate_limited_call_has_no_further_source() {
     let limit = voussoir_ratelimit::TokenBucket::per_minute(1);
     let policy = Policy::builder()
         .timeout(30 * SECOND)
@@ -158,7 +158,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(sized(200, 10_000) as u32))]
 
     #[test]
-    fn the_error_names_the_cause_wherever_the_timeout_falls(
+    fn the_error_reports_the_attempts_failure_whenever_the_total_timeout_expires(
         timeout in 200..1_000_u32,
         latency in 20..90_u32,
         max_attempts in prop_oneof![2..8_u32, Just(u32::MAX)],
@@ -176,7 +176,7 @@ proptest! {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_earlier_attempts_error_does_not_hide_a_timeout_that_matters() {
+async fn an_earlier_error_does_not_hide_a_hang_a_possible_effect_or_the_callers_deadline() {
     let options = |delay| Policy::builder().timeout(10 * SECOND).retry(Retry::new(delay));
     let patient = options(8 * SECOND).idempotent().build().unwrap();
     let cases = [

@@ -41,7 +41,7 @@ fn events_and_stats_explain_why_canceled_calls_opened_the_breaker() {
 }
 
 #[test]
-fn each_rule_gives_its_own_reason_for_opening() {
+fn each_failure_rule_reports_its_own_reason_for_opening_the_breaker() {
     let options = || CircuitBreaker::builder().min_calls(4).half_open_calls(3);
     let cases = [
         (
@@ -78,7 +78,7 @@ fn each_rule_gives_its_own_reason_for_opening() {
 /// `state` must report `HalfOpen` without waiting for a call. Otherwise, a consumer that stops
 /// calling while the breaker is open would never start again.
 #[test]
-fn the_state_turns_half_open_on_time_but_its_event_waits_for_a_call() {
+fn the_breaker_turns_half_open_on_time_but_emits_the_event_only_at_the_next_call() {
     let events = Events::default();
     let (breaker, clock) =
         build(CircuitBreaker::builder().open_for(SECOND).observer(events.observer()));

@@ -150,7 +150,8 @@ fn database(seconds: u32, groups: &[Group]) -> Scene {
     Scene { bulkhead, workers: 8, seconds: seconds * sized(1, 10) as u32, groups: groups.to_vec() }
 }
 
-/// Returns well-behaved clients that use the share `load` of the database's 8 workers.
+/// Returns well-behaved clients that together keep the fraction `load` of the database's 8 workers
+/// busy.
 fn good(keys: u32, load: f64) -> Group {
     Group::new(keys, 8.0 * load, 10 * MS)
 }
@@ -172,7 +173,7 @@ fn eight_keys_with_costly_calls_harm_no_other_key() {
 }
 
 #[test]
-fn without_keys_costly_calls_crowd_out_cheap_ones() {
+fn without_fairness_keys_costly_calls_crowd_out_cheap_ones() {
     let answers = database(4, &[good(0, 0.5), Group::new(0, 24.0, 200 * MS)]).play(1);
     assert!(answers.share < 0.5, "{answers:?}");
 }
@@ -193,7 +194,7 @@ fn a_key_that_is_alone_can_use_nine_tenths_of_the_workers() {
 /// An attacker who uses a new key for each call looks just like many new clients, so some harm is
 /// unavoidable. The known keys must not starve, though.
 #[test]
-fn a_new_key_for_each_call_does_not_starve_keys_that_return() {
+fn an_attacker_with_a_new_key_for_each_call_does_not_starve_returning_clients() {
     let scene = Scene {
         bulkhead: Bulkhead::builder(2).queue(500, 200 * MS),
         ..database(20, &[Group::new(20, 0.06, 10 * MS), Group::new(u32::MAX, 3.0, 10 * MS)])
@@ -296,7 +297,7 @@ async fn repeat(bulkhead: Bulkhead, millis: u32, held: Arc<AtomicU64>) {
 }
 
 #[test]
-fn keys_that_always_have_work_hold_permits_for_about_the_same_time() {
+fn busy_keys_get_about_equal_shares_of_bulkhead_time() {
     for limit in [1, 3, 16] {
         let busy = |key, millis: u32| Loop {
             key,

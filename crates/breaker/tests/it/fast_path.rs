@@ -27,7 +27,7 @@ fn counting_clock() -> (Clock, Arc<AtomicU32>) {
 }
 
 #[test]
-fn a_success_and_a_rejection_each_read_the_clock_at_most_once() {
+fn a_successful_call_and_a_rejected_call_each_read_the_clock_at_most_once() {
     let (clock, reads) = counting_clock();
     let breaker = CircuitBreaker::builder().consecutive_failures(1).clock(clock).build().unwrap();
 
@@ -42,7 +42,7 @@ fn a_success_and_a_rejection_each_read_the_clock_at_most_once() {
 }
 
 #[test]
-fn calls_without_a_key_do_not_read_the_clock_while_nobody_waits() {
+fn bulkhead_calls_without_a_key_do_not_read_the_clock_while_nobody_waits() {
     let (clock, reads) = counting_clock();
     let pool = Bulkhead::builder(2).clock(clock).build();
     let running = [pool.try_acquire().unwrap(), pool.try_acquire().unwrap()];
@@ -65,10 +65,10 @@ impl<F: FnMut() -> fmt::Result> Write for SlowLog<F> {
     }
 }
 
-/// `Debug` holds the locks of the breaker and the retry budget while it writes their state. The
-/// test uses that to make calls on another thread while those locks are held.
+/// Formatting a policy with `Debug` holds the locks of its breaker and its retry budget. The test
+/// takes advantage of this to make calls on another thread while those locks are held.
 #[test]
-fn the_successes_of_a_busy_policy_do_not_wait_for_its_locks() {
+fn successful_calls_on_the_fast_path_do_not_wait_for_the_policys_locks() {
     let clock = ManualClock::new();
     let retry = Retry::new(Duration::ZERO);
     let policy = Policy::builder()
@@ -79,8 +79,8 @@ fn the_successes_of_a_busy_policy_do_not_wait_for_its_locks() {
     let policy = policy.clock(&clock).build().unwrap();
     let succeed = |calls: u32| (0..calls).for_each(|_| policy.call(|_| Ok::<_, ()>(())).unwrap());
 
-    // Start with a reset and a failure, and later switch to another thread, to check that none of
-    // these disables the fast path permanently.
+    // Reset the breaker, let one attempt fail, and later call from another thread. None of these
+    // events may disable the lock-free fast path permanently.
     policy.breaker().unwrap().reset();
     succeed(20);
     policy.call(|attempt| if attempt.number == 1 { Err(()) } else { Ok(()) }).unwrap();
@@ -137,7 +137,7 @@ fn the_breaker_opens_at_the_same_call_with_or_without_the_fast_path() {
 }
 
 #[test]
-fn a_success_between_two_failures_counts_within_one_tick() {
+fn a_success_resets_consecutive_failures_even_within_one_clock_tick() {
     let (breaker, _) = build(CircuitBreaker::builder().consecutive_failures(2));
     (0..20).for_each(|_| breaker.try_acquire().unwrap().success());
 

@@ -15,8 +15,8 @@ fn breaker() -> CircuitBreaker {
     options.clock(Clock::unpausable()).build().unwrap()
 }
 
-/// Runs `work` on several threads, while another thread calls `disturb` in a loop until they have
-/// finished.
+/// Runs `work` on several threads. Until those threads have finished, one more thread calls
+/// `disturb` in a loop.
 fn race(work: impl Fn(u64) + Sync, disturb: impl Fn() + Sync) {
     let is_done = AtomicBool::new(false);
 
@@ -37,7 +37,7 @@ fn race(work: impl Fn(u64) + Sync, disturb: impl Fn() + Sync) {
 }
 
 #[test]
-fn a_breaker_counts_each_call_once() {
+fn a_breaker_counts_each_call_from_concurrent_threads_exactly_once() {
     const CALLS: u64 = 100_000;
     let breaker = breaker();
 
@@ -54,7 +54,7 @@ fn a_breaker_counts_each_call_once() {
 }
 
 #[test]
-fn no_success_from_before_a_reset_counts_after_it() {
+fn calls_admitted_before_a_breaker_reset_are_not_counted_after_the_reset() {
     let breaker = breaker();
     let acquire = |calls| (0..calls).map(|_| breaker.try_acquire().unwrap()).collect::<Vec<_>>();
 
@@ -78,9 +78,10 @@ fn no_success_from_before_a_reset_counts_after_it() {
 }
 
 #[test]
-fn an_open_breaker_admits_calls_after_retry_after_and_never_earlier() {
+fn an_open_breaker_admits_calls_once_retry_after_has_passed_but_never_before_open_for() {
     let work = |index| {
-        // The threads use open times that are both shorter and longer than the coarse clock's lag.
+        // Each thread uses a different `open_for`, so that some are shorter than the time by which
+        // the coarse system clock lags behind, and some are longer.
         let open_for = Duration::from_millis(3 + 20 * index);
         let options = CircuitBreaker::builder().consecutive_failures(1).open_for(open_for);
         let breaker = options.clock(Clock::unpausable()).build().unwrap();

@@ -13,7 +13,7 @@ use voussoir_breaker::{Attempt, Backoff, Caller, ManualClock, Policy, Retry};
 use crate::common::{MS, SECOND};
 
 #[tokio::test(start_paused = true)]
-async fn threads_tasks_and_retry_loops_follow_the_same_rules() {
+async fn blocking_calls_async_calls_and_retry_loops_follow_the_same_retry_rules() {
     let retry = Retry::new(Backoff::exponential(SECOND));
     let careful = Policy::builder().timeout(30 * SECOND).retry(retry.clone());
     let idempotent = careful.clone().idempotent();
@@ -63,7 +63,7 @@ async fn threads_tasks_and_retry_loops_follow_the_same_rules() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_task_can_log_each_error_with_its_delay() {
+async fn the_retry_callback_gets_each_error_and_its_backoff_in_a_spawned_task() {
     let policy = Policy::builder()
         .timeout(30 * SECOND)
         .attempt_timeout(10 * SECOND)
@@ -109,7 +109,7 @@ impl Caller<()> for SharedLimit {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_second_refusal_honors_retry_after_even_if_other_servers_are_left() {
+async fn a_call_refused_twice_waits_for_retry_after_even_if_untried_servers_remain() {
     let policy =
         Policy::builder().timeout(30 * SECOND).retry(Retry::new(100 * MS)).build().unwrap();
     let start = Instant::now();

@@ -1,4 +1,5 @@
-//! Auto traits are part of the API: every public type is checked here.
+//! Checks the auto traits of public types, such as `Send` and `Sync`, because they are part of the
+//! API.
 
 use std::sync::Arc;
 

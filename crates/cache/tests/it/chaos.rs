@@ -1,5 +1,5 @@
 //! Threads and canceled tasks use all operations of one cache, while user code panics at random.
-//! The weight must not drift, no call may hang, and nothing may leak.
+//! The cache's total weight must stay exact, no call may hang, and nothing may leak.
 //!
 //! A seed determines the options and the operations, but not how the threads interleave.
 
@@ -33,7 +33,7 @@ enum Code {
     Drop,
 }
 
-/// For each scene, the kinds of user code that can panic in it.
+/// The sets of user code that can panic. Each scene uses one of these sets.
 const FAULTS: [&[Code]; 6] = [
     &[],
     &[Code::Closure, Code::Clone],
@@ -122,12 +122,12 @@ impl Drop for Value {
 #[derive(Clone, Copy, Debug)]
 struct Options {
     faults: &'static [Code],
-    /// How many values of the usual weight fit.
+    /// How many values of `usual_weight` fit into the cache.
     entries: u64,
     /// The typical weight of a value, or `None` if the cache has no weigher.
     usual_weight: Option<u64>,
     /// Whether some loads never finish. If so, all async callers give up after a few polls.
-    /// Otherwise, half of them wait for as long as it takes.
+    /// Otherwise, half of the async callers wait until their load ends.
     loads_can_hang: bool,
 }
 
@@ -138,7 +138,7 @@ impl Options {
     }
 }
 
-/// A cache, and what its threads and tasks share.
+/// A cache under test, and the state that the test's threads and tasks share.
 #[derive(Clone)]
 struct Scene {
     options: Options,
@@ -320,8 +320,8 @@ impl Scene {
         if random.below(4) == 0 { Err(Arc::clone(&self.token)) } else { Ok(self.value(weight)) }
     }
 
-    /// Asserts that each load method still works. No other load is running, so none of these calls
-    /// should have to wait.
+    /// Asserts that `get_or_load`, `get_or_load_async`, and `get_or_load_scoped_async` still work.
+    /// No other load is running, so none of these calls should have to wait.
     fn assert_that_loads_work(&self) {
         let load = |_| ready(Ok::<_, ()>(self.value(1)));
         for key in (0..40).map(Key) {
@@ -334,8 +334,9 @@ impl Scene {
         }
     }
 
-    /// Asserts that the recorded weight matches the entries. `weight` never reports more than the
-    /// capacity, which could hide a drift upward, so also check it after emptying the cache.
+    /// Asserts that the cache's recorded weight equals the total weight of its entries. `weight`
+    /// never reports more than the capacity, which could hide a total that is too high, so this
+    /// also checks that `weight` is 0 after emptying the cache.
     fn assert_that_the_weight_is_exact(&self) {
         let recorded = self.cache.weight();
         self.removed_weight.store(0, Relaxed);
@@ -417,7 +418,7 @@ fn play(faults: &'static [Code], seed: u64) {
 }
 
 #[test]
-fn the_weight_does_not_drift_and_nothing_hangs_or_leaks() {
+fn the_total_weight_stays_exact_and_nothing_hangs_or_leaks_when_user_code_panics() {
     let scenes = if is_long() { 240 } else { 18 };
     let seeds = test_support::seed()..;
 
@@ -452,11 +453,11 @@ async fn load_with(method: Method, cache: Cache<Key, u32>, result: Result<u32, (
     }
 }
 
-/// Real threads rarely hit the window between a key's lookup and the start of its load. This test
-/// therefore lets a second caller join from inside the observer of the miss, which runs in that
-/// window.
+/// Real threads rarely hit the window between a key's lookup and the start of its load. The
+/// observer is told of the miss within that window, so this test makes a second call from inside
+/// the observer.
 #[test]
-fn a_key_that_panics_in_one_caller_leaves_no_other_waiting() {
+fn a_panic_in_a_keys_hash_eq_or_clone_leaves_no_other_caller_waiting() {
     for method in [Method::Owned, Method::Scoped, Method::Stale] {
         for result in [Ok(1), Err(())] {
             for harmless_calls in 0..10 {

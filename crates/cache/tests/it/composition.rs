@@ -27,10 +27,10 @@ async fn load(cache: &Cache<u32, u32>, key: u32) -> u32 {
     cache.get_or_load_async(&key, slow).await.unwrap()
 }
 
-/// This is a regression test. The loop's body used to wait forever for a load in the loop's own
-/// buffer, which nobody was polling (see also moka#240).
+/// This is a regression test. The loop's body used to wait forever for a key whose load was still
+/// inside `buffer_unordered`, where nobody was polling it (see also moka#240).
 #[tokio::test(start_paused = true)]
-async fn the_body_of_a_buffered_loop_may_need_a_key_in_the_buffer() {
+async fn awaiting_a_key_that_buffer_unordered_is_still_loading_does_not_deadlock() {
     let cache = Cache::<u32, u32>::builder(1000).build().unwrap();
     let work = async {
         let mut pages =
@@ -46,7 +46,7 @@ async fn the_body_of_a_buffered_loop_may_need_a_key_in_the_buffer() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_load_that_select_holds_delays_no_other_task() {
+async fn a_load_left_unpolled_after_a_select_delays_no_other_task() {
     let cache = Cache::<u32, u32>::builder(10).build().unwrap();
     let mut held = pin!(load(&cache, 1));
     tokio::select! {
@@ -91,7 +91,7 @@ fn a_blocking_call_does_not_deadlock_with_an_async_load() {
 /// Starts pairs of loads, and either drops them after a random number of polls, or leaves them
 /// unpolled for a while.
 #[tokio::test(start_paused = true)]
-async fn futures_that_are_dropped_or_rarely_polled_block_nobody() {
+async fn dropped_or_rarely_polled_loads_do_not_block_other_callers() {
     let rounds = if is_long() { 5000 } else { 300 };
     let seed = test_support::seed();
     println!("seed {seed}");

@@ -51,7 +51,7 @@ fn get_resets_the_time_to_idle_but_get_stale_and_contains_key_do_not() {
 }
 
 #[test]
-fn a_small_step_of_the_clock_backward_revives_nothing() {
+fn setting_the_clock_back_slightly_does_not_revive_an_expired_entry() {
     let clock = ManualClock::new();
     clock.set(Nanos::from_secs(1));
     let cache = Cache::<u8, u8>::builder(10).ttl(nanos(100)).clock(&clock).build().unwrap();
@@ -97,7 +97,7 @@ fn a_clock_that_jumps_ahead_and_back_does_not_extend_ttls() {
 }
 
 #[test]
-fn the_longest_times_do_not_overflow() {
+fn expiry_options_of_duration_max_do_not_overflow() {
     let clock = ManualClock::new();
     let max = Duration::MAX;
     let builder = Cache::builder(10)
@@ -117,7 +117,7 @@ fn the_longest_times_do_not_overflow() {
 
 /// Pausing tokio's time simulates a suspended machine, on which only the wall clock advances.
 #[tokio::test(start_paused = true)]
-async fn values_expire_during_a_suspend_with_the_wall_clock() {
+async fn a_cache_on_the_wall_clock_expires_values_while_the_machine_is_suspended() {
     let cache = Cache::builder(10).ttl(SEC / 100).clock(Clock::wall()).build().unwrap();
     cache.insert(1, "token");
     std::thread::sleep(SEC / 50);
@@ -137,7 +137,7 @@ fn insertions_reclaim_expired_entries() {
 }
 
 #[test]
-fn jitter_shortens_by_at_most_its_share() {
+fn jitter_shortens_the_ttl_by_at_most_the_configured_fraction() {
     let clock = ManualClock::new();
     let builder = Cache::<u64, ()>::builder(10_000).ttl(nanos(1000)).jitter(0.2);
     let cache = builder.clock(&clock).build().unwrap();
@@ -219,7 +219,8 @@ fn a_coarse_clock_expires_entries_early_by_at_most_its_lag_and_never_late() {
         clock.advance(random.up_to(SEC));
         cache.insert(1, 1);
 
-        // Lifetimes under a second must be exact, so check those 1 ms before they end.
+        // Even with a coarse clock, lifetimes under a second must be exact, so check that such an
+        // entry still exists 1 ms before it expires.
         let early = if life < SEC { lag / 32 } else { lag.min(life) };
         clock.advance(life.saturating_sub(early));
         assert!(cache.contains_key(&1), "round {round}");
@@ -231,7 +232,7 @@ fn a_coarse_clock_expires_entries_early_by_at_most_its_lag_and_never_late() {
 }
 
 #[test]
-fn ttl_by_does_not_apply_to_update_change() {
+fn update_change_keeps_the_expiry_time_even_if_ttl_by_is_set() {
     let clock = ManualClock::new();
     let builder = Cache::<u8, u32>::builder(10).ttl_by(|_, &seconds| Some(seconds * SEC));
     let cache = builder.clock(&clock).build().unwrap();

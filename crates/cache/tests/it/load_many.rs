@@ -1,4 +1,4 @@
-//! One load for many keys.
+//! Tests `get_many_or_load_async`, which loads many keys with a single call to the loader.
 
 use std::future::{pending, ready};
 use std::sync::{Arc, OnceLock, mpsc};
@@ -27,7 +27,7 @@ async fn only_missing_keys_are_loaded_and_each_of_them_once() {
 }
 
 #[tokio::test]
-async fn a_write_during_the_load_wins() {
+async fn an_insert_or_removal_during_a_load_is_not_overwritten_by_the_loaded_value() {
     let cache = Cache::new(100);
     let load = async |_| {
         cache.remove(&1);

@@ -108,7 +108,7 @@ fn callers_without_a_runtime_are_polled_only_after_a_wake() {
 }
 
 #[test]
-fn a_hundred_tasks_of_another_runtime_make_one_load() {
+fn a_hundred_async_callers_outside_tokio_share_one_load() {
     let cache = Numbers::new(0);
     let loads = AtomicU32::new(0);
     let load = |_| {
@@ -155,7 +155,7 @@ fn loads_of_different_keys_do_not_wait_for_each_other() {
 }
 
 #[test]
-fn the_panic_of_a_thread_reaches_only_its_caller() {
+fn a_panic_in_a_blocking_loader_reaches_only_the_caller_that_started_the_load() {
     let cache = Numbers::new(10);
     let loads = AtomicU32::new(0);
     let load = |key| {
@@ -169,7 +169,7 @@ fn the_panic_of_a_thread_reaches_only_its_caller() {
 }
 
 #[test]
-fn the_panic_of_a_task_reaches_only_its_caller() {
+fn a_panic_in_an_async_loader_fails_only_the_caller_that_started_the_load() {
     let cache = Numbers::new(0);
     let mut first = started(cache.get_or_load_async(&1, |_| async {
         YieldTimes(2).await;
@@ -197,7 +197,7 @@ async fn callers_do_not_queue_up_behind_a_loader_that_always_panics() {
 }
 
 #[test]
-fn a_first_caller_that_is_canceled_or_not_polled_harms_no_other() {
+fn a_shared_load_finishes_even_if_the_first_caller_is_canceled_or_not_polled() {
     for is_held in [false, true] {
         let cache = Numbers::new(10);
         let first = started(get(&cache, 1));
@@ -279,7 +279,7 @@ async fn callers_that_all_time_out_early_still_fill_the_cache() {
 }
 
 #[test]
-fn callers_after_a_change_do_not_get_the_value_of_an_earlier_load() {
+fn after_a_key_changes_new_callers_do_not_get_the_value_of_an_earlier_load() {
     let changes: [fn(&Numbers); 6] = [
         |cache| _ = cache.insert(1, 2),
         |cache| _ = cache.update(1, |_| Some(2)),
@@ -310,7 +310,7 @@ fn callers_after_a_change_do_not_get_the_value_of_an_earlier_load() {
 }
 
 #[test]
-fn a_removal_discards_only_the_load_of_its_key() {
+fn removing_other_keys_does_not_discard_a_running_load() {
     let cache = Numbers::new(10);
     let load = started(get(&cache, 1));
     (2..1000).for_each(|key| _ = cache.remove(&key));
@@ -318,7 +318,7 @@ fn a_removal_discards_only_the_load_of_its_key() {
 }
 
 #[test]
-fn the_slower_of_two_loads_does_not_replace_the_value() {
+fn the_slower_of_two_loads_does_not_overwrite_the_value_of_the_faster_one() {
     let cache = Numbers::new(10);
     let task = started(get(&cache, 1));
     assert_eq!(cache.get_or_insert_with(&1, |_| 2), 2);
@@ -326,7 +326,7 @@ fn the_slower_of_two_loads_does_not_replace_the_value() {
 }
 
 #[test]
-fn errors_are_shared_only_with_loaders_of_the_same_type() {
+fn a_load_error_is_shared_only_with_callers_that_have_the_same_error_type() {
     let cache = Numbers::new(10);
     let fail = |error: &'static str| {
         started(cache.get_or_load_async(&1, move |_| async move {

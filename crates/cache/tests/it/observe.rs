@@ -92,7 +92,7 @@ mod with_tracing {
     use super::{cause_events, observe};
 
     #[test]
-    fn the_log_has_the_causes_of_removals_and_errors() {
+    fn the_tracing_observer_logs_removal_causes_and_load_errors() {
         let lines = capture_logs("voussoir::cache", || cause_events(observe::tracing("users")));
 
         assert_eq!(

@@ -25,7 +25,7 @@ async fn get(
 }
 
 #[test]
-fn the_later_of_two_loads_wins_unless_it_fails() {
+fn of_two_overlapping_loads_the_later_one_is_cached_unless_it_fails() {
     for (result, expected) in [(Ok(None), None), (Err("down"), Some("Ada"))] {
         for is_overtaken in [false, true] {
             let clock = ManualClock::new();
@@ -44,7 +44,7 @@ fn the_later_of_two_loads_wins_unless_it_fails() {
 }
 
 #[test]
-fn a_load_that_succeeds_answers_the_callers_of_one_that_hangs() {
+fn callers_waiting_for_a_hung_load_get_the_value_of_a_later_load() {
     let clock = ManualClock::new();
     let cache = Cache::new(10);
     let [first, early] = [(); 2].map(|()| started(get(&cache, &clock, 3600 * SEC, Ok(None))));
@@ -56,7 +56,7 @@ fn a_load_that_succeeds_answers_the_callers_of_one_that_hangs() {
 }
 
 #[test]
-fn callers_whose_runtime_pauses_or_ends_harm_no_other() {
+fn waiters_on_an_idle_or_dropped_runtime_do_not_block_another_callers_load() {
     for is_kept in [true, false] {
         let cache = Cache::new(10);
         let clock = ManualClock::new();
@@ -74,7 +74,7 @@ fn callers_whose_runtime_pauses_or_ends_harm_no_other() {
 }
 
 #[test]
-fn callers_load_again_if_the_runtime_of_the_first_one_ends() {
+fn waiters_load_again_if_the_loading_callers_runtime_is_dropped() {
     let cache = Cache::new(10);
     let clock = ManualClock::new();
     let runtime = Builder::new_current_thread().build().unwrap();

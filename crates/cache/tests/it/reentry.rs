@@ -8,7 +8,7 @@ use voussoir_cache::Cache;
 
 use crate::support::{POLICIES, SEC, YieldTimes, removals, run_all, started};
 
-/// Calls every operation.
+/// Calls a wide range of the cache's methods, including those that read, write, iterate, and clear.
 fn do_everything(cache: &Cache<u32, Arc<u32>>, key: u32) {
     let value = || Arc::new(key);
     cache.get(&key);
@@ -24,7 +24,7 @@ fn do_everything(cache: &Cache<u32, Arc<u32>>, key: u32) {
 }
 
 #[test]
-fn a_loader_may_call_everything() {
+fn a_loader_may_call_back_into_its_own_cache() {
     for policy in POLICIES {
         let cache = Cache::<u32, Arc<u32>>::builder(20).eviction(policy).build().unwrap();
         let load = |_| {
@@ -39,7 +39,7 @@ fn a_loader_may_call_everything() {
 }
 
 #[test]
-fn an_observer_may_call_everything_and_hears_of_each_entry_once() {
+fn an_observer_may_call_back_into_the_cache_and_sees_each_removal_once() {
     let cell = Arc::new(OnceLock::<Cache<u32, Arc<u32>>>::new());
     let inner = Arc::downgrade(&cell);
     let seen = Arc::new(AtomicU64::new(0));
@@ -119,7 +119,7 @@ fn a_value_may_call_its_cache_when_it_is_dropped() {
 }
 
 #[test]
-fn a_retain_closures_destructor_may_call_the_cache_however_a_load_ends() {
+fn the_destructor_of_a_retain_closure_may_call_the_cache_however_a_load_ends() {
     struct Owned {
         cache: Cache<u32, u32>,
         report: mpsc::Sender<()>,

@@ -16,8 +16,8 @@ struct Model {
     cache: Cache<usize, u64>,
     clock: ManualClock,
     database: [AtomicU64; 3],
-    /// For each key, the oldest version that a call is still allowed to get, because the removal of
-    /// all older ones has completed.
+    /// For each key, the oldest version that a call may still return. All older versions have been
+    /// removed from the cache.
     oldest: [AtomicU64; 3],
 }
 
@@ -74,7 +74,7 @@ async fn work(model: Arc<Model>, seed: u64, may_block: bool) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nobody_gets_a_value_that_was_removed_before_the_call() {
+async fn a_cache_call_never_returns_a_value_that_was_removed_before_the_call_began() {
     let clock = ManualClock::new();
     let cache = Cache::builder(2)
         .ttl(3 * SEC)

@@ -13,7 +13,7 @@ pub(crate) const SEC: Duration = Duration::from_secs(1);
 
 pub(crate) const POLICIES: [Eviction; 6] = [S3Fifo, TinyLfu, Lru, Lfu, Fifo, Random];
 
-/// Returns whether the tests run at full size.
+/// Returns whether `VOUSSOIR_LONG` is set, which makes the tests run at full size.
 pub(crate) fn is_long() -> bool {
     std::env::var_os("VOUSSOIR_LONG").is_some()
 }

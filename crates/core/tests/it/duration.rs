@@ -21,7 +21,7 @@ proptest! {
     }
 
     #[test]
-    fn almost_valid_text_does_not_panic(
+    fn parsing_almost_valid_durations_does_not_panic_and_errors_have_a_valid_column(
         text in "[0-9. ]{0,30}(ns|us|µs|ms|s|m|h|d|x)?[0-9.]{0,25}(s)?",
     ) {
         if let Err(error) = duration::parse(&text) {
@@ -32,7 +32,7 @@ proptest! {
 }
 
 #[test]
-fn parses_common_forms() {
+fn parses_durations_with_common_units_fractions_and_spaces() {
     let cases = [
         ("0s", Duration::ZERO),
         ("1ns", Duration::from_nanos(1)),
@@ -56,7 +56,7 @@ fn parses_common_forms() {
 }
 
 #[test]
-fn errors_name_the_column_and_the_problem() {
+fn parse_errors_name_the_column_and_what_was_expected() {
     let cases = [
         ("", 1, "digits"),
         ("  ", 3, "digits"),
@@ -84,7 +84,7 @@ fn errors_name_the_column_and_the_problem() {
 
 #[cfg(feature = "serde")]
 #[test]
-fn serde_uses_the_same_text() {
+fn serde_reads_and_writes_durations_as_text_with_a_unit() {
     #[derive(Debug, PartialEq, serde::Serialize, serde::Deserialize)]
     struct Config {
         #[serde(with = "voussoir_core::duration")]
@@ -104,7 +104,7 @@ fn serde_uses_the_same_text() {
 
 #[cfg(feature = "serde")]
 #[test]
-fn positive_durations_exclude_zero() {
+fn the_positive_serde_adapter_rejects_a_zero_duration() {
     #[derive(Debug, serde::Deserialize)]
     struct Config {
         #[serde(with = "voussoir_core::duration::positive")]

@@ -1,4 +1,4 @@
-//! When `FailureDetector` considers a server's successes overdue.
+//! Tests how long a server can go without a success before `FailureDetector` reports an outage.
 
 use std::time::Duration;
 
@@ -37,7 +37,7 @@ impl Server {
 }
 
 #[test]
-fn successes_are_overdue_after_six_gaps_but_at_least_a_second() {
+fn outage_detection_takes_six_times_the_usual_gap_between_successes_but_at_least_1_s() {
     assert_eq!(Server::new().detection_time(), SECOND, "without any success");
 
     for (gap, expected) in [(MS, SECOND), (500 * MS, 3 * SECOND), (MINUTE, 6 * MINUTE)] {
@@ -48,7 +48,7 @@ fn successes_are_overdue_after_six_gaps_but_at_least_a_second() {
 }
 
 #[test]
-fn a_success_or_a_restart_resets_the_failure_streak() {
+fn a_success_or_a_detector_restart_resets_the_failure_streak() {
     let at = Nanos::from_secs;
     let mut detector = FailureDetector::default();
     (0..100).for_each(|_| detector.success(at(0)));
@@ -61,10 +61,11 @@ fn a_success_or_a_restart_resets_the_failure_streak() {
     assert_eq!([30, 39].map(|time| detector.failure(at(time))), [0, 2]);
 }
 
-/// The scenario is one client whose calls always fail, and another client that succeeds but calls
-/// rarely.
+/// One client's calls always fail, while another client succeeds but calls rarely. Until there are
+/// two successes, the detector uses the wait for the first one (5 s) as the usual gap between
+/// successes.
 #[test]
-fn the_wait_for_the_first_success_counts_as_a_gap_until_the_second() {
+fn until_a_second_success_the_wait_for_the_first_serves_as_the_gap_between_successes() {
     let mut server = Server::new();
     server.detector.failure(server.now);
     server.succeed(1, 5 * SECOND);
@@ -75,7 +76,7 @@ fn the_wait_for_the_first_success_counts_as_a_gap_until_the_second() {
 }
 
 #[test]
-fn a_quiet_night_does_not_hide_the_outages_of_the_morning() {
+fn hours_of_low_traffic_do_not_prevent_detection_of_later_outages() {
     let mut server = Server::new();
     server.succeed(2, 5 * HOUR);
     assert!(server.detection_time() <= 10 * MINUTE, "{:?}", server.detection_time());
@@ -85,7 +86,7 @@ fn a_quiet_night_does_not_hide_the_outages_of_the_morning() {
 }
 
 #[test]
-fn a_busy_server_that_becomes_quiet_is_soon_judged_by_its_new_rate() {
+fn outage_detection_soon_adapts_when_a_busy_server_becomes_quiet() {
     let mut server = Server::new();
     server.succeed(10_000, MS);
     server.succeed(6, MINUTE);
@@ -93,7 +94,7 @@ fn a_busy_server_that_becomes_quiet_is_soon_judged_by_its_new_rate() {
 }
 
 #[test]
-fn one_outage_does_not_hide_the_next() {
+fn a_long_outage_does_not_delay_detection_of_the_next_outage() {
     let mut server = Server::new();
     server.succeed(1_000, 10 * MS);
     server.succeed(1, HOUR);
@@ -101,7 +102,7 @@ fn one_outage_does_not_hide_the_next() {
 }
 
 #[test]
-fn a_burst_of_successes_does_not_make_the_usual_pause_an_outage() {
+fn a_burst_of_successes_does_not_make_a_normal_gap_look_like_an_outage() {
     let mut server = Server::new();
     server.succeed(10, 10 * SECOND);
     server.succeed(1_000, MS);

@@ -11,7 +11,7 @@ const PERIOD: Duration = Duration::from_secs(10);
 
 proptest! {
     #[test]
-    fn the_window_counts_the_calls_of_its_ten_buckets(
+    fn the_window_counts_exactly_the_calls_in_its_ten_latest_buckets(
         steps in
             vec((prop_oneof![9 => 0..1500_u64, 1 => 0..12_000_u64], any::<Option<bool>>()), 0..200),
     ) {
@@ -34,7 +34,7 @@ proptest! {
 }
 
 #[test]
-fn a_call_that_is_reported_late_counts_and_removes_no_other() {
+fn a_call_recorded_with_an_old_timestamp_is_counted_and_keeps_newer_calls_in_the_window() {
     let mut window = FailureWindow::new(PERIOD);
     window.record(Nanos::from_secs(100), true);
     window.record(Nanos::from_secs(40), false);
@@ -42,7 +42,7 @@ fn a_call_that_is_reported_late_counts_and_removes_no_other() {
 }
 
 #[test]
-fn extreme_periods_and_times_are_valid() {
+fn extreme_periods_and_timestamps_do_not_overflow() {
     for period in [Duration::ZERO, Duration::MAX] {
         let mut window = FailureWindow::new(period);
         for (now, calls) in [(Nanos::ZERO, 1), (Nanos::MAX, 1), (Nanos::ZERO, 2)] {

@@ -1,4 +1,4 @@
-//! Several listeners, and listeners that panic.
+//! Tests of observers that have several listeners, or listeners that panic.
 
 use std::sync::{Arc, mpsc};
 

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use voussoir_core::Clock;
 
 #[test]
-fn the_recent_time_never_goes_back_and_is_at_most_the_lag_behind() {
+fn clock_recent_is_monotonic_and_trails_clock_now_by_at_most_the_reported_lag() {
     let clock = Clock::unpausable();
     let lag = clock.lag();
     assert_eq!(lag.is_zero(), cfg!(not(target_os = "linux")));

@@ -25,7 +25,7 @@ fn load_deviation(placement: &dyn Placement) -> f64 {
 }
 
 #[test]
-fn shares_follow_weights() {
+fn each_nodes_share_of_the_keys_is_proportional_to_its_weight() {
     let nodes: Vec<Node> =
         named(12).zip(1..).map(|(node, n)| node.with_weight(1 + n % 4)).collect();
     let total: u32 = nodes.iter().map(Node::weight).sum();
@@ -44,7 +44,7 @@ fn shares_follow_weights() {
 }
 
 #[test]
-fn loads_are_as_documented() {
+fn keys_are_spread_over_the_nodes_as_evenly_as_documented() {
     let ring = |vnodes, seed| {
         let nodes = (0..1000).map(|n| format!("node-{seed}-{n}"));
         let ring = Ring::builder().nodes(nodes).vnodes(vnodes).build();
@@ -59,7 +59,7 @@ fn loads_are_as_documented() {
 }
 
 #[test]
-fn memory_is_as_documented() {
+fn ring_and_maglev_use_as_much_memory_as_documented() {
     let nodes: Vec<_> = named(1000).collect();
     let mut ring = None;
     let mut table = None;

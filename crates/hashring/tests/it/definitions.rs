@@ -8,8 +8,8 @@ use xxhash_rust::xxh3::xxh3_64;
 use crate::common::{nodes, size};
 
 /// Builds the lookup table as in the Maglev paper, with an explicit permutation of all slots for
-/// each node. To honor weights, each node earns its weight in credit per round, and pays the
-/// highest weight to claim a slot.
+/// each node. To honor weights, each round adds a node's weight to its credit, and claiming a slot
+/// costs as much credit as the highest weight of any node.
 fn maglev_table(nodes: &[Node], slots: u32) -> Vec<Option<String>> {
     let mut nodes: Vec<&Node> = nodes.iter().filter(|node| node.weight() > 0).collect();
     nodes.sort_by_key(|node| node.id());
@@ -72,7 +72,7 @@ proptest! {
     /// Nodes with almost equal costs can be in either order, because the real implementation uses
     /// an integer logarithm with an error of up to 1 in 2,000.
     #[test]
-    fn rendezvous_prefers_the_lowest_cost(nodes in nodes(14), keys in any::<[[u8; 8]; 20]>()) {
+    fn rendezvous_orders_nodes_like_the_reference_cost_formula(nodes in nodes(14), keys in any::<[[u8; 8]; 20]>()) {
         let without_zones: Vec<Node> = nodes
             .iter()
             .map(|node| Node::new(node.id()).with_label(node.label()).with_weight(node.weight()))

@@ -1,4 +1,4 @@
-//! Builders name the option that is invalid.
+//! Tests that builders reject invalid options, and name the option in the error.
 
 use voussoir_hashring::{ConfigError, Jump, Maglev, Node, Rendezvous, Ring, RingLayout};
 
@@ -26,7 +26,7 @@ fn invalid_rings_are_refused() {
 }
 
 #[test]
-fn invalid_changes_are_refused() {
+fn adding_an_invalid_node_or_removing_an_unknown_node_is_an_error() {
     let ring = Ring::builder().node("a").build().expect("valid");
     assert_eq!(ring.with_node("a").expect_err("a duplicate").option(), "id");
     assert_eq!(
@@ -40,7 +40,7 @@ fn invalid_changes_are_refused() {
 }
 
 #[test]
-fn other_invalid_placements_are_refused() {
+fn invalid_maglev_jump_and_rendezvous_options_are_refused() {
     for slots in [0, 1, 4, 65_536, 1 << 25] {
         assert!(Maglev::with_slots(["a"], slots).is_err(), "{slots}");
     }

@@ -32,7 +32,7 @@ proptest! {
     }
 
     #[test]
-    fn changed_rings_equal_rings_that_are_built_with_the_same_nodes(
+    fn adding_or_removing_a_node_gives_the_same_ring_as_building_from_scratch(
         given in nodes(8),
         vnodes in 1..12_u32,
         weight in 0..5_u32,
@@ -52,7 +52,7 @@ proptest! {
     }
 
     #[test]
-    fn ranges_cover_all_hashes_once(nodes in nodes(10), vnodes in 1..20_u32) {
+    fn the_ranges_of_a_ring_cover_every_hash_exactly_once(nodes in nodes(10), vnodes in 1..20_u32) {
         let ring = ring(&nodes, vnodes);
         let mut covered = 0;
         for (range, owner) in ring.ranges() {

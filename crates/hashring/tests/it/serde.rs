@@ -1,9 +1,9 @@
-//! Rings in configuration files.
+//! Tests the `serde` support, with which a ring can be described in a configuration file.
 
 use voussoir_hashring::{HashRange, Node, Ring, RingBuilder};
 
 #[test]
-fn configurations_are_readable_json() {
+fn a_ring_configuration_round_trips_through_readable_json() {
     let nodes = vec![Node::new("a"), Node::new("b").with_zone("z").with_label("c").with_weight(3)];
     let config = Ring::builder().vnodes(5).nodes(nodes);
     let text = serde_json::to_string(&config).expect("text");
@@ -23,7 +23,7 @@ fn configurations_are_readable_json() {
 }
 
 #[test]
-fn a_format_without_field_names_reads_a_configuration_back() {
+fn a_ring_configuration_round_trips_through_a_format_without_field_names() {
     let nodes = [Node::new("a"), Node::new("b").with_zone("z"), Node::new("c").with_label("d")];
     let config = Ring::builder().nodes(nodes);
 
@@ -33,7 +33,7 @@ fn a_format_without_field_names_reads_a_configuration_back() {
 
 #[cfg(feature = "ketama")]
 #[test]
-fn nodes_and_options_have_defaults() {
+fn omitted_fields_get_defaults_and_unknown_fields_are_rejected() {
     let node: Node = serde_json::from_str(r#"{"id":"a","zone":"eu"}"#).expect("valid");
     assert_eq!(node, Node::new("a").with_zone("eu"));
     assert!(serde_json::from_str::<Node>(r#"{"id":"a","wieght":2}"#).is_err());

@@ -33,7 +33,7 @@ const _: () = {
 };
 
 #[test]
-fn futures_can_be_spawned() {
+fn snowflake_and_range_allocator_futures_are_send() {
     const fn spawnable<T: Send>(_: &T) {}
     let ids = Snowflake::builder(Layout::TWITTER).worker(1).build().unwrap();
     spawnable(&ids.next_async());

@@ -43,7 +43,7 @@ fn numbers() -> impl Strategy<Value = u64> {
 }
 
 #[test]
-fn all_short_texts_are_decoded_only_if_canonical() {
+fn strings_of_up_to_3_bytes_decode_only_if_they_are_canonical_base62() {
     let text_of = |number: u64| (encode_slowly(number).into_bytes(), number);
     let valid: HashMap<Vec<u8>, u64> = (0..62 * 62 * 62).map(text_of).collect();
     let check = |text: &[u8]| {
@@ -69,7 +69,7 @@ fn all_short_texts_are_decoded_only_if_canonical() {
 }
 
 #[test]
-fn numbers_from_2_to_the_64_are_rejected() {
+fn numbers_that_overflow_a_u64_are_rejected() {
     let max = Base62::encode(u64::MAX);
     assert_eq!(Base62::decode(&max), Ok(u64::MAX));
     let last = ALPHABET.find(&max[10..]).unwrap();
@@ -79,7 +79,8 @@ fn numbers_from_2_to_the_64_are_rejected() {
     assert_eq!(Base62::decode_fixed(&next), error);
 }
 
-/// Unlike fbernier/base62, we reject leading zeros, so that each number has only one text.
+/// Unlike the fbernier/base62 crate, we reject leading zeros, so that each number has only one
+/// valid encoding.
 #[test]
 fn errors_say_what_was_given_and_what_was_expected() {
     let error = |text: &str| Base62::decode(text).unwrap_err().to_string();
@@ -92,8 +93,8 @@ fn errors_say_what_was_given_and_what_was_expected() {
     assert_eq!(error("000000000000"), "invalid length 12: expected 1 to 11 characters");
     assert_eq!(Base62::decode("0"), Ok(0));
 
-    // This is a regression test. The message used to say "11 digits or more", although longer texts
-    // were rejected, too.
+    // This is a regression test. The message used to ask for "11 digits or more", although more
+    // than 11 digits were rejected, too.
     let short = SnowflakeId::from_base62("1ptWyK4WgZ").unwrap_err();
     assert_eq!(short.to_string(), "invalid length 10: expected 11 characters");
     let large = SnowflakeId::from_base62("zzzzzzzzzzz").unwrap_err();
@@ -107,7 +108,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(300))]
 
     #[test]
-    fn encoding_matches_the_oracle_and_round_trips(number in numbers()) {
+    fn encoding_matches_a_naive_encoder_and_round_trips(number in numbers()) {
         let text = encode_slowly(number);
         prop_assert_eq!(Base62::encode(number), text.as_str());
         prop_assert_eq!(Base62::encode_fixed(number), format!("{text:0>11}"));
@@ -116,13 +117,13 @@ proptest! {
     }
 
     #[test]
-    fn texts_of_fixed_length_sort_like_their_numbers(a in numbers(), b in numbers()) {
+    fn fixed_length_encodings_sort_in_numeric_order(a in numbers(), b in numbers()) {
         let text = Base62::encode_fixed;
         prop_assert_eq!(text(a).cmp(&text(b)), a.cmp(&b));
     }
 
     #[test]
-    fn mutated_texts_are_decoded_only_if_canonical(number in numbers()) {
+    fn mutated_encodings_decode_only_if_they_are_canonical_base62(number in numbers()) {
         for text in mutations(Base62::encode(number).as_bytes()) {
             prop_assert_eq!(Base62::decode(&text).ok(), decode_slowly(&text));
         }
@@ -133,7 +134,7 @@ proptest! {
     }
 
     #[test]
-    fn ids_have_one_text_in_base62_and_decimal(number in 0..=i64::MAX as u64) {
+    fn each_id_has_exactly_one_base62_encoding_and_one_decimal_encoding(number in 0..=i64::MAX as u64) {
         type Form = (fn(SnowflakeId) -> Vec<u8>, fn(&[u8]) -> Result<SnowflakeId, CodeError>);
         const FORMS: [Form; 2] = [
             (|id| id.to_base62().as_bytes().to_vec(), |text| SnowflakeId::from_base62(text)),
@@ -181,7 +182,7 @@ fn is_canonical<T>(
 }
 
 #[test]
-fn ids_end_below_2_to_the_63() {
+fn ids_of_2_to_the_63_or_more_are_rejected() {
     let last = SnowflakeId::new(i64::MAX as u64).unwrap();
     assert!(SnowflakeId::new(1 << 63).is_err());
     let error = SnowflakeId::try_from(-1_i64).unwrap_err();

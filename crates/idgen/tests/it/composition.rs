@@ -1,5 +1,6 @@
-//! This crate's futures inside combinators, held without being polled, dropped at any poll, and
-//! mixed with threads. In each case, a caller must only wait while what it needs is unavailable.
+//! Tests this crate's futures when they run inside combinators, are held without being polled, are
+//! dropped at any poll, or are mixed with threads. In each case, a caller must stop waiting as soon
+//! as an id is available for it.
 
 use std::collections::HashSet;
 use std::convert::Infallible;
@@ -44,7 +45,8 @@ impl Wake for Woken {
     }
 }
 
-/// A switch that keeps a request pending until the test turns it on, which wakes the allocator.
+/// A switch that keeps the allocator's request for a block pending. When the test turns the switch
+/// on, the allocator is woken and the request completes.
 #[derive(Clone, Default)]
 struct Switch {
     is_on: Arc<AtomicBool>,
@@ -76,7 +78,7 @@ impl Switch {
 /// wake-up. We used to compare each waiting task with all the others, so that 80,000 tasks took 9
 /// seconds.
 #[test]
-fn work_per_waiting_task_is_constant() {
+fn each_task_waiting_for_a_block_of_ids_is_woken_at_most_twice() {
     const TASKS: usize = 100_000;
     let switch = Switch::default();
     let request = switch.clone();
@@ -111,10 +113,10 @@ fn work_per_waiting_task_is_constant() {
     assert_eq!(switch.polls.load(SeqCst), 2);
 }
 
-/// This is a regression test. If the future that had started the request was no longer polled, all
-/// other callers were blocked.
+/// This is a regression test. If the future that had started the request for a block was no longer
+/// polled, all other callers of `next` used to hang.
 #[tokio::test(start_paused = true)]
-async fn an_unpolled_future_blocks_no_other_caller() {
+async fn an_unpolled_next_future_does_not_block_other_range_allocator_callers() {
     let keys = RangeAllocator::builder(slow_counter()).build().unwrap();
     let mut held = pin!(keys.next());
     assert!(poll_fn(|context| Poll::Ready(held.as_mut().poll(context))).await.is_pending());
@@ -124,7 +126,7 @@ async fn an_unpolled_future_blocks_no_other_caller() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn select_in_a_loop_makes_progress() {
+async fn a_select_loop_whose_branches_share_a_range_allocator_makes_progress() {
     let keys = RangeAllocator::builder(slow_counter()).block(1).max_block(1).build().unwrap();
     let mut first = pin!(keys.next());
     let mut ticks = 0;
@@ -147,7 +149,7 @@ async fn select_in_a_loop_makes_progress() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn streams_and_joins_get_each_number_once() {
+async fn concurrent_callers_in_streams_and_joins_get_distinct_numbers() {
     let keys = RangeAllocator::builder(slow_counter()).block(3).max_block(3).build().unwrap();
     let mut numbers: Vec<_> = stream::iter(0..100)
         .map(|_| async {
@@ -174,7 +176,7 @@ async fn streams_and_joins_get_each_number_once() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn futures_dropped_at_random_polls_lose_no_wake_up() {
+async fn canceling_next_at_random_moments_does_not_stall_other_range_allocator_callers() {
     let seed = test_support::seed();
     println!("seed {seed}");
     let mut random = Random::seeded(seed);
@@ -199,10 +201,10 @@ async fn futures_dropped_at_random_polls_lose_no_wake_up() {
     assert!(numbers.insert(last.expect("progress").unwrap()));
 }
 
-/// Once nobody is waiting for a request, it must be dropped, so that it releases its database
-/// connection.
+/// Once no caller is waiting for a block, the allocator must drop its request to the source, so
+/// that the request releases its database connection.
 #[test]
-fn request_is_canceled_with_its_last_caller() {
+fn the_request_for_a_block_of_ids_is_canceled_when_the_last_waiter_is_dropped() {
     struct Connection(Arc<AtomicUsize>);
     impl Drop for Connection {
         fn drop(&mut self) {
@@ -243,7 +245,7 @@ fn request_is_canceled_with_its_last_caller() {
 }
 
 #[test]
-fn all_waiting_callers_share_a_failure() {
+fn all_callers_waiting_for_a_block_of_ids_get_the_error_of_one_failed_request() {
     let switch = Switch::default();
     let calls = Arc::new(AtomicUsize::new(0));
     let request = switch.clone();
@@ -269,10 +271,10 @@ fn all_waiting_callers_share_a_failure() {
     assert_eq!(block_on(keys.next()), Ok(0));
 }
 
-/// tokio makes a task yield once it has used up its budget. If the allocator reacted by polling the
-/// source again at once, it would spin forever.
+/// tokio makes a task yield once it has used up its cooperative scheduling budget. If the allocator
+/// reacted to that by polling its source again at once, it would spin forever.
 #[tokio::test]
-async fn source_may_yield_to_the_runtime() {
+async fn a_range_allocator_does_not_spin_when_its_block_source_yields_to_tokio() {
     let source = |n| async move {
         for _ in 0..1_000 {
             tokio::task::consume_budget().await;
@@ -285,7 +287,7 @@ async fn source_may_yield_to_the_runtime() {
 }
 
 #[test]
-fn threads_and_tasks_share_an_allocator() {
+fn threads_and_tasks_that_share_a_range_allocator_get_distinct_numbers() {
     let counter = Arc::new(AtomicU64::new(0));
     let source = move |n| {
         let start = counter.fetch_add(n, SeqCst);
@@ -331,10 +333,10 @@ fn threads_and_tasks_share_an_allocator() {
     assert_eq!(numbers.iter().collect::<HashSet<_>>().len(), 8_000);
 }
 
-/// This is a regression test. When `next` was blocking, a caller on each worker left no thread free
-/// to run the source.
+/// This is a regression test. `next` used to block its thread, so with one caller on each of
+/// tokio's worker threads, no thread was left to fetch a block of numbers.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn more_callers_than_workers_do_not_stop_the_runtime() {
+async fn more_range_allocator_callers_than_tokio_worker_threads_do_not_deadlock() {
     let keys = RangeAllocator::builder(slow_counter()).build().unwrap();
     let callers = std::iter::repeat_n(keys, 8).map(|keys| async move { keys.next().await });
     let numbers = callers.collect::<tokio::task::JoinSet<_>>().join_all().await;
@@ -398,10 +400,11 @@ async fn next_async_gives_up_if_the_clock_stands_still() {
     assert_eq!(sleeps.load(SeqCst), 5);
 }
 
-/// This is a regression test. The wait limit used to include the time in which nobody polled the
-/// future, so a call that had hardly waited failed as soon as a millisecond had no free ids.
+/// This is a regression test. Time in which nobody polled the future used to count toward the wait
+/// limit. A call that had hardly waited then failed as soon as it found a millisecond's ids used
+/// up.
 #[test]
-fn time_without_a_poll_does_not_count_as_waiting() {
+fn time_in_which_next_async_is_not_polled_does_not_count_toward_the_wait_limit() {
     let clock = ManualClock::new();
     clock.set(Nanos::from_secs(1));
     let wait = ClockStrategy::Wait { at_most: Duration::from_millis(5) };
@@ -424,7 +427,7 @@ fn time_without_a_poll_does_not_count_as_waiting() {
 }
 
 #[tokio::test]
-async fn the_waits_of_a_call_add_up_to_at_most_the_limit() {
+async fn next_async_sleeps_no_longer_in_total_than_the_wait_limit() {
     let clock = ManualClock::new();
     clock.set(Nanos::from_secs(1));
     let slept = Arc::new(Mutex::new(Duration::ZERO));
@@ -440,7 +443,7 @@ async fn the_waits_of_a_call_add_up_to_at_most_the_limit() {
 }
 
 #[test]
-fn a_long_wait_for_the_clock_does_not_use_up_the_wait_for_free_ids() {
+fn waiting_for_a_lagging_clock_does_not_use_up_the_wait_limit_for_exhausted_ids() {
     let clock = ManualClock::new();
     clock.set(Nanos::from_secs(1));
     let ids = Snowflake::builder(tiny())

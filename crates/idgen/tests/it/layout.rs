@@ -40,13 +40,13 @@ fn documented_instagram_id_has_the_documented_parts() {
 }
 
 #[test]
-fn presets_end_at_the_documented_time() {
+fn preset_layouts_run_out_of_timestamps_at_the_documented_time() {
     let ends = ALL.map(|layout| layout.end().as_nanos() / 1_000_000);
     assert_eq!(ends, [3_487_858_230_209, 3_619_093_655_552, 2_413_731_649_497]);
 }
 
 #[test]
-fn everything_about_a_layout_can_be_read_back() {
+fn a_layout_can_be_rebuilt_from_its_getters() {
     for layout in ALL {
         let timestamp = layout.timestamp_bits();
         let worker = layout.worker_bits();
@@ -58,7 +58,7 @@ fn everything_about_a_layout_can_be_read_back() {
 }
 
 #[test]
-fn tiny_layouts_use_every_number_exactly_once() {
+fn tiny_layouts_map_each_id_to_exactly_one_timestamp_worker_and_sequence() {
     for (timestamp_bits, worker_bits, sequence_bits) in
         [(1, 0, 0), (3, 2, 4), (5, 4, 0), (4, 0, 5), (2, 6, 1)]
     {
@@ -103,7 +103,7 @@ proptest! {
 }
 
 #[test]
-fn only_host_names_with_a_plain_number_have_a_worker() {
+fn worker_of_host_accepts_only_names_with_a_numeric_suffix_without_leading_zeros() {
     assert_eq!(worker_of_host("web-0"), Ok(0));
     assert_eq!(worker_of_host("my-web-1023.svc"), Ok(1_023));
     assert_eq!(worker_of_host("a-18446744073709551615"), Ok(u64::MAX));
@@ -116,7 +116,7 @@ fn only_host_names_with_a_plain_number_have_a_worker() {
 }
 
 #[test]
-fn host_names_that_end_with_an_ip_address_have_no_worker() {
+fn host_names_that_end_with_an_ip_address_give_no_worker_id() {
     for prefix in ["ip-", "ec2-", "my-host-", ""] {
         for domain in ["", ".ec2.internal", ".default.pod.cluster.local"] {
             let name = format!("{prefix}10-0-1-23{domain}");
@@ -129,7 +129,7 @@ fn host_names_that_end_with_an_ip_address_have_no_worker() {
 }
 
 #[test]
-fn the_error_for_a_layout_that_has_run_out_suggests_with_epoch() {
+fn the_error_for_a_layout_out_of_timestamps_suggests_the_with_epoch_method() {
     let ids = Snowflake::builder(Layout::new(40, 5, 8).unwrap()).worker(1).build().unwrap();
     assert!(ids.next().unwrap_err().to_string().contains("with_epoch"));
 }

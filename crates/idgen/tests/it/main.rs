@@ -1,4 +1,4 @@
-//! Integration tests. Each module checks one claim of the crate page.
+//! The integration tests of `voussoir-idgen`.
 
 mod auto_traits;
 mod base62;

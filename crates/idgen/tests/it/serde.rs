@@ -10,7 +10,7 @@ use voussoir_idgen::{ClockStrategy, Layout, Nanos, Snowflake, SnowflakeBuilder, 
 const NUMBER: u64 = 9_007_199_254_740_993;
 
 #[test]
-fn ids_are_decimal_text_by_default() {
+fn ids_serialize_as_decimal_strings_by_default() {
     let id = SnowflakeId::new(NUMBER).unwrap();
     let json = json!("9007199254740993");
     assert_eq!(to_value(id).unwrap(), json);
@@ -18,7 +18,7 @@ fn ids_are_decimal_text_by_default() {
 }
 
 #[test]
-fn layouts_round_trip() {
+fn layouts_round_trip_through_json() {
     let ours = Layout::new(41, 10, 12).unwrap().with_epoch(Nanos::from_secs(1_735_689_600));
     let text = r#"{ "timestamp": 41, "worker": 10, "sequence": 12, "epoch": "1735689600s" }"#;
     assert_eq!(from_str::<Layout>(text).unwrap(), ours);
@@ -51,7 +51,7 @@ fn invalid_settings_are_rejected_with_the_reason() {
 }
 
 #[test]
-fn ids_are_read_from_numbers_too() {
+fn ids_also_deserialize_from_json_numbers() {
     let id = SnowflakeId::new(NUMBER).unwrap();
     assert_eq!(from_str::<SnowflakeId>(&NUMBER.to_string()).unwrap(), id);
     for invalid in ["\"007\"", "\"\"", "-1", "9223372036854775808", "1.5", "null", "\"x\""] {
@@ -60,7 +60,7 @@ fn ids_are_read_from_numbers_too() {
 }
 
 #[test]
-fn binary_formats_store_the_number() {
+fn ids_deserialize_from_a_u64_in_binary_formats() {
     use serde::de::value::{Error, U64Deserializer};
     use serde::de::{Deserializer, IntoDeserializer, Visitor};
 

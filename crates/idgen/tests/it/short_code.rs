@@ -51,7 +51,7 @@ fn repeatedly_encoding_seven_character_codes_finds_no_collision() {
 /// Users store these codes, so later versions must still decode them. Never change the expected
 /// values.
 #[test]
-fn codes_are_those_of_the_first_version() {
+fn short_codes_are_unchanged_since_the_first_version_of_the_crate() {
     let key = 0x0123_4567_89AB_CDEF_FEDC_BA98_7654_3210;
     let golden = [
         (1, 0, "k"),
@@ -72,7 +72,7 @@ fn codes_are_those_of_the_first_version() {
 }
 
 #[test]
-fn numbers_from_the_capacity_on_are_rejected() {
+fn numbers_at_or_above_the_capacity_are_rejected() {
     let codes = ShortCode::new(2, 1).unwrap();
     assert!(codes.encode(3_843).is_ok());
     let error = codes.encode(3_844).unwrap_err();
@@ -130,7 +130,7 @@ proptest! {
     }
 
     #[test]
-    fn every_text_of_the_right_length_is_a_code(text in "[0-9A-Za-z]{7}", key: u128) {
+    fn every_base62_string_of_the_right_length_is_a_valid_code(text in "[0-9A-Za-z]{7}", key: u128) {
         let codes = ShortCode::new(7, key).unwrap();
         let number = codes.decode(&text).unwrap();
         prop_assert_eq!(codes.encode(number).unwrap(), text.as_str());

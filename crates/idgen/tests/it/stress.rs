@@ -1,4 +1,5 @@
-//! Many threads share one generator. With `VOUSSOIR_LONG`, each case makes 10^7 ids.
+//! Stress tests in which many threads share one generator. If the `VOUSSOIR_LONG` environment
+//! variable is set, each case that uses `ids_per_thread` makes 10^7 ids in total.
 
 use std::iter;
 use std::sync::{Barrier, Mutex};
@@ -55,7 +56,7 @@ fn retry<T>(mut make: impl FnMut() -> Result<T, NextError>) -> T {
 }
 
 #[test]
-fn ids_are_unique_and_increasing_under_each_policy() {
+fn ids_are_unique_and_increasing_under_each_clock_strategy() {
     let strategies = [
         ClockStrategy::Reject,
         ClockStrategy::Wait { at_most: Duration::from_secs(5) },
@@ -75,7 +76,7 @@ fn ids_are_unique_and_increasing_under_each_policy() {
 }
 
 #[test]
-fn threads_together_get_exactly_the_ids_of_each_millisecond() {
+fn threads_together_get_exactly_4096_ids_per_millisecond() {
     let clock = ManualClock::new();
     clock.set(Nanos::from_secs(1_700_000_000));
     let builder =
@@ -91,7 +92,7 @@ fn threads_together_get_exactly_the_ids_of_each_millisecond() {
 }
 
 #[test]
-fn threads_borrow_exactly_up_to_the_limit() {
+fn threads_borrow_future_milliseconds_exactly_up_to_the_configured_limit() {
     let clock = ManualClock::new();
     clock.set(Nanos::from_secs(1_700_000_000));
     let borrow = ClockStrategy::Borrow { at_most: Duration::from_millis(30) };
@@ -165,7 +166,7 @@ fn clock_that_only_advances_is_never_reported_as_set_back() {
 }
 
 #[test]
-fn no_thread_makes_an_id_after_the_mark_of_a_closed_generator() {
+fn no_thread_gets_an_id_past_the_high_water_mark_that_close_returns() {
     let wide = Layout::new(41, 2, 20).unwrap();
     for layout in [Layout::TWITTER, wide] {
         for _ in 0..20 {

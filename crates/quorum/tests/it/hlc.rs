@@ -13,10 +13,10 @@ fn clock_at(now: Nanos) -> (Hlc, ManualClock) {
 }
 
 proptest! {
-    /// The remote times are right at the drift limit of 500 ms, and use the last counter values of
-    /// their millisecond.
+    /// The remote timestamps are within 1 ms of the drift limit of 500 ms, and their counters are
+    /// close to `u16::MAX`, so the clock can run out of counter values.
     #[test]
-    fn errors_blame_the_clock_that_is_wrong(
+    fn observe_distinguishes_an_exhausted_counter_from_a_remote_clock_that_is_ahead(
         remotes in prop::collection::vec((499..=501_u64, 65_533..=65_535_u16), 1..6),
     ) {
         let (clock, wall) = clock_at(Nanos::ZERO);
@@ -58,7 +58,7 @@ proptest! {
 }
 
 #[test]
-fn the_counter_of_a_busy_millisecond_carries_and_never_wraps() {
+fn a_counter_overflow_carries_into_the_next_millisecond_instead_of_wrapping() {
     let (clock, wall) = clock_at(Nanos::from_millis(5));
     let readings: Vec<_> = (0..70_000).map(|_| clock.tick().unwrap()).collect();
     assert!(readings.is_sorted_by(|one, other| one < other));
@@ -95,7 +95,7 @@ fn a_reading_from_the_future_is_rejected_and_leaves_the_clock_unchanged() {
 }
 
 #[test]
-fn threads_never_share_a_reading() {
+fn concurrent_ticks_return_distinct_timestamps() {
     let clock = Hlc::builder().build().unwrap();
     let mut all: Vec<_> = std::thread::scope(|scope| {
         let work = || (0..20_000).map(|_| clock.clone().tick().unwrap()).collect::<Vec<_>>();
@@ -108,9 +108,10 @@ fn threads_never_share_a_reading() {
     assert_eq!(all.len(), 80_000);
 }
 
-/// This is a regression test. A time could once only be created from a string or from raw bits.
+/// This is a regression test. In the past, an `HlcTime` could only be created from a string or from
+/// raw bits.
 #[test]
-fn a_time_is_created_from_milliseconds_and_a_counter() {
+fn an_hlc_time_can_be_created_from_milliseconds_and_a_counter() {
     let time = HlcTime::new(1_735_689_600_000, 7).unwrap();
     assert_eq!((time.millis(), time.counter()), (1_735_689_600_000, 7));
     assert_eq!(time.wall(), Nanos::from_secs(1_735_689_600));

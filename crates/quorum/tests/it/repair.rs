@@ -1,5 +1,5 @@
-//! Hints and Merkle trees bring replicas up to date, within their limits, and sweeps remove
-//! tombstones.
+//! Tests that hints and Merkle trees bring replicas up to date within their limits, and that
+//! `TombstoneGc` removes tombstones.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -19,7 +19,7 @@ fn overhead() -> usize {
 proptest! {
     /// `diff` must report a range if and only if the two trees have different contents in it.
     #[test]
-    fn trees_differ_exactly_where_their_contents_do(
+    fn a_merkle_diff_reports_exactly_the_ranges_whose_contents_differ(
         ours in prop::collection::btree_map(any::<u64>(), 0..3_u8, 0..60),
         changes in prop::collection::btree_map(any::<u64>(), 0..3_u8, 0..20),
         removed in prop::collection::vec(any::<prop::sample::Index>(), 0..5),
@@ -87,7 +87,7 @@ proptest! {
     }
 
     #[test]
-    fn hints_stay_in_order_and_within_the_limits(
+    fn a_hint_store_keeps_hints_in_order_and_stays_within_its_byte_limits(
         actions in prop::collection::vec((0..3_u8, 0..40_usize, 0..4_u8), 0..60),
     ) {
         let overhead = overhead();
@@ -129,7 +129,7 @@ proptest! {
 }
 
 #[test]
-fn hints_expire_before_tombstones() {
+fn hints_expire_after_3_hours_and_the_tombstone_grace_period_must_be_longer() {
     let hour = |hours: u64| Nanos::from_secs(3600 * hours);
     let mut hints = HintStore::new();
     hints.push(hour(0), "a", (), 1).unwrap();
@@ -159,7 +159,7 @@ fn stored_for(days: u64) -> TombstoneStatus {
 }
 
 #[test]
-fn a_sweep_removes_only_what_every_node_has_had_for_the_grace_period() {
+fn gc_removes_a_tombstone_only_if_no_node_has_a_recent_or_different_entry() {
     let different = TombstoneStatus::new(&1, Some((&2, Duration::MAX)));
     let mut sweep =
         TombstoneGc::default().sweep(["a", "b"], ["old", "absent", "young", "different"]);
@@ -174,7 +174,7 @@ fn a_sweep_removes_only_what_every_node_has_had_for_the_grace_period() {
 }
 
 #[test]
-fn a_sweep_removes_nothing_without_a_valid_answer_of_every_node() {
+fn tombstone_gc_removes_nothing_without_a_valid_answer_from_every_node() {
     let mut sweep = TombstoneGc::default().sweep(["a", "b"], ["key"]);
     sweep.next_round();
     for node in ["a", "a", "stranger"] {
@@ -187,7 +187,7 @@ fn a_sweep_removes_nothing_without_a_valid_answer_of_every_node() {
 }
 
 #[test]
-fn a_sweep_repeats_the_removal_until_it_is_confirmed_but_not_forever() {
+fn tombstone_gc_retries_an_unconfirmed_removal_a_limited_number_of_times() {
     let absent = Some(TombstoneStatus::Absent);
     let stored = Some(stored_for(11));
 
@@ -209,7 +209,7 @@ fn a_sweep_repeats_the_removal_until_it_is_confirmed_but_not_forever() {
 }
 
 #[test]
-fn hints_without_heap_memory_are_bounded_too() {
+fn hints_of_size_zero_still_count_toward_max_bytes() {
     let mut hints = HintStore::new().max_bytes(10_000);
     let stored = (0..10_000).take_while(|_| hints.push(Nanos::ZERO, 0_u8, 0_usize, 0).is_ok());
     assert_eq!(stored.count(), 10_000 / overhead());
@@ -219,7 +219,7 @@ fn hints_without_heap_memory_are_bounded_too() {
 }
 
 #[test]
-fn trees_of_different_depth_or_secret_are_not_compared() {
+fn diffing_merkle_trees_with_different_depths_or_secrets_is_an_error() {
     let tree = MerkleTree::new(2, [7; 16]).unwrap();
     assert!(tree.diff(&MerkleTree::new(3, [7; 16]).unwrap()).is_err());
     assert!(tree.diff(&MerkleTree::new(2, [8; 16]).unwrap()).is_err());
@@ -227,7 +227,7 @@ fn trees_of_different_depth_or_secret_are_not_compared() {
 }
 
 #[test]
-fn an_exchange_takes_one_round_trip_per_level() {
+fn a_merkle_exchange_takes_one_round_trip_per_tree_level() {
     let here = MerkleTree::new(3, [7; 16]).unwrap();
     let mut there = here.clone();
     let leaves = (0..4096_u64).step_by(3).map(|leaf| leaf << 52);
@@ -243,7 +243,7 @@ fn an_exchange_takes_one_round_trip_per_level() {
 }
 
 #[test]
-fn an_exchange_returns_a_range_as_soon_as_no_response_can_extend_it() {
+fn a_merkle_exchange_yields_a_differing_range_as_soon_as_the_range_is_complete() {
     let here = MerkleTree::new(2, [7; 16]).unwrap();
     let mut there = here.clone();
     for leaf in [0, 15, 16] {
@@ -266,7 +266,7 @@ fn an_exchange_returns_a_range_as_soon_as_no_response_can_extend_it() {
 
 /// Requests come from other replicas, so `children` must cope with any level and index.
 #[test]
-fn leaves_and_nodes_that_do_not_exist_have_no_children() {
+fn merkle_leaves_and_nonexistent_nodes_have_no_children() {
     let tree = MerkleTree::new(2, [7; 16]).unwrap();
     let mut node = MerkleExchange::new(&tree, 1).request().unwrap();
 
@@ -285,7 +285,7 @@ fn leaves_and_nodes_that_do_not_exist_have_no_children() {
 }
 
 #[test]
-fn a_cleared_tree_equals_a_new_one() {
+fn a_cleared_merkle_tree_equals_a_new_one() {
     let empty = MerkleTree::new(2, [7; 16]).unwrap();
     let mut tree = empty.clone();
     tree.update(42, None, Some(1));
@@ -295,7 +295,7 @@ fn a_cleared_tree_equals_a_new_one() {
 }
 
 #[test]
-fn a_store_is_empty_only_when_all_targets_have_acknowledged_their_hints() {
+fn a_hint_store_is_not_empty_until_all_targets_have_acknowledged_their_hints() {
     let mut hints = HintStore::new();
     for target in [0_u8, 1] {
         hints.push(Nanos::ZERO, target, 0_usize, 0).unwrap();
@@ -310,7 +310,7 @@ fn a_store_is_empty_only_when_all_targets_have_acknowledged_their_hints() {
 }
 
 #[test]
-fn the_grace_period_is_ten_days_unless_it_is_set() {
+fn the_tombstone_grace_period_defaults_to_ten_days_and_can_be_set() {
     let day = Duration::from_secs(24 * 3600);
     assert_eq!(TombstoneGc::default().grace(), 10 * day);
     assert_eq!(TombstoneGc::new(2 * day, day).unwrap().grace(), 2 * day);

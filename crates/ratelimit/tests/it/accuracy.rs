@@ -45,7 +45,7 @@ fn errors(load: f64, seed: u64) -> (f64, usize) {
 }
 
 #[test]
-fn the_estimate_is_within_five_percent_of_the_count() {
+fn the_sliding_window_estimate_has_a_mean_error_below_5_percent() {
     for load in [0.8, 1.0, 1.5, 3.0] {
         let (error, _) = errors(load, 7);
         assert!(error < 0.05, "load {load}: {error}");
@@ -54,7 +54,7 @@ fn the_estimate_is_within_five_percent_of_the_count() {
 }
 
 #[test]
-fn only_decisions_near_the_limit_can_be_wrong() {
+fn the_sliding_window_estimate_misjudges_requests_only_at_a_load_near_the_limit() {
     for (load, is_near) in [(0.5, false), (1.0, true), (3.0, false)] {
         let (_, wrong) = errors(load, 7);
         assert_eq!(wrong > 0, is_near, "load {load}: {wrong}");

@@ -25,7 +25,7 @@ fn limiter(limit: &str) -> RateLimiter {
 
 /// A crawler fetches ten pages at a time, and one image for each page that has arrived.
 #[tokio::test(start_paused = true)]
-async fn a_crawler_uses_the_whole_rate() {
+async fn nested_waits_in_a_buffered_stream_reach_the_full_rate_without_deadlock() {
     for limit in
         ["10/s burst 1", "leaky 10/s", "leaky 10/s queue 20", "fixed 1/100ms", "log 1/100ms"]
     {
@@ -53,9 +53,10 @@ async fn a_crawler_uses_the_whole_rate() {
     }
 }
 
-/// One task holds a future that it has polled once, and waits for the limiter in another branch.
+/// A task polls the waiting future `held` once. Then, in another `select!` branch, the task waits
+/// for the same limiter without polling `held` again.
 #[tokio::test(start_paused = true)]
-async fn a_held_future_does_not_block_its_own_task() {
+async fn an_unpolled_future_does_not_block_another_wait_in_the_same_task() {
     let limiter = limiter("10/s burst 1");
     limiter.until_ready("all").await;
     let mut held = pin!(limiter.until_ready("all"));
@@ -67,8 +68,8 @@ async fn a_held_future_does_not_block_its_own_task() {
             let start = Instant::now();
             let ready = time::timeout(DAY, limiter.until_ready("all")).await;
             assert!(matches!(ready, Ok(())), "deadlock");
-            // The next token arrives 90 ms after `start`. It is kept for the held future for 10 ms,
-            // and only then goes to us.
+            // The next token arrives 90 ms after `start`. The limiter keeps that token for `held`
+            // for 10 ms, and only then gives it to our second wait.
             assert_eq!(start.elapsed(), Duration::from_millis(100));
         }
     }
@@ -79,10 +80,11 @@ async fn a_held_future_does_not_block_its_own_task() {
     assert_eq!(start.elapsed(), Duration::from_millis(90));
 }
 
-/// This is a regression test. The first future is dropped, and nobody polls the second one. The
-/// third one used to keep sleeping until the time at which the first would have been served.
+/// This is a regression test. `large` is dropped from the front of the queue, and nobody polls
+/// `held`, which is next. `third` used to keep sleeping until the time at which `large` would have
+/// been served.
 #[tokio::test(start_paused = true)]
-async fn a_held_future_does_not_block_others_after_a_large_one_gave_up() {
+async fn an_unpolled_future_does_not_block_others_after_a_large_request_is_dropped() {
     let limiter = limiter("10/s burst 1000");
     limiter.force_consume("all", 1_000);
     let mut large = Box::pin(limiter.until_ready_n("all", 1_000));
@@ -103,9 +105,10 @@ async fn a_held_future_does_not_block_others_after_a_large_one_gave_up() {
     assert!(start.elapsed() <= Duration::from_millis(200), "{:?}", start.elapsed());
 }
 
-/// One consumer throttles a stream in a `select!` whose other branch takes a minute.
+/// One consumer reads a rate-limited stream in a `select!`, and stops polling the stream while
+/// another branch runs for a minute. The second consumer must still get its tokens.
 #[tokio::test(start_paused = true)]
-async fn a_busy_consumer_does_not_block_another() {
+async fn a_consumer_that_stops_polling_its_stream_does_not_block_another_consumer() {
     let limiter = limiter("10/s burst 1");
     let start = Instant::now();
 
@@ -139,7 +142,7 @@ async fn a_busy_consumer_does_not_block_another() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn joined_futures_make_progress() {
+async fn joined_until_ready_futures_finish_without_deadlock() {
     let limiter = limiter("10/s burst 1");
     let start = Instant::now();
     let wait = || limiter.until_ready("all");
@@ -151,7 +154,7 @@ async fn joined_futures_make_progress() {
 /// Waiting futures do not reserve their tokens in advance, so the limit holds however late they are
 /// polled.
 #[tokio::test(start_paused = true)]
-async fn late_futures_do_not_cause_a_burst() {
+async fn futures_that_are_polled_late_do_not_cause_a_burst() {
     let limiter = limiter("10/s burst 2");
     let mut waiting: FuturesUnordered<_> = (0..20).map(|_| limiter.until_ready("all")).collect();
 
@@ -209,7 +212,8 @@ async fn futures_dropped_at_random_lose_no_tokens() {
     }
 }
 
-/// Threads that check and tasks that wait use one limiter on a runtime with one worker.
+/// Two threads call `check` while async tasks wait for the same limiter, on a runtime with only one
+/// worker thread.
 #[test]
 fn threads_and_tasks_share_a_limiter() {
     let limiter = RateLimiter::builder(TokenBucket::per_second(10_000).burst(10)).build();

@@ -28,7 +28,7 @@ fn ada(form: &str, count: u32) -> Key<'static> {
 }
 
 #[test]
-fn many_keys_with_10_000_limits_agree_with_the_model() {
+fn a_limiter_with_10_000_distinct_per_key_limits_matches_the_reference_model() {
     let keys = size(20_000, 100_000);
     let mut workload = Workload::new(keys);
     let mut models = vec![CustomModel::default(); keys];
@@ -79,7 +79,7 @@ fn lowering_a_limit_grants_no_new_burst_and_raising_it_only_the_difference() {
 }
 
 #[test]
-fn a_downgrade_does_not_prolong_a_lockout_and_an_upgrade_shortens_it() {
+fn a_lower_limit_does_not_prolong_a_lockout_and_a_higher_limit_shortens_the_lockout() {
     for old in ["N/day", "fixed N/day", "log N/day"] {
         let (limiter, clock) = manual("blocked");
         assert!(limiter.check_n(&ada(old, 1_000), 1_000).is_allowed());
@@ -97,7 +97,7 @@ fn a_downgrade_does_not_prolong_a_lockout_and_an_upgrade_shortens_it() {
 }
 
 #[test]
-fn calls_that_take_nothing_do_not_change_the_limit() {
+fn calls_that_take_no_tokens_do_not_change_a_keys_limit() {
     let (limiter, clock) = manual("blocked");
     let fast = ada("N/s", 100);
     assert!(limiter.check_n(&ada("N/day", 5), 5).is_allowed());
@@ -114,7 +114,7 @@ fn calls_that_take_nothing_do_not_change_the_limit() {
 }
 
 #[test]
-fn a_debt_survives_a_limit_without_one() {
+fn a_token_debt_survives_a_switch_to_a_limit_that_allows_no_debt() {
     let (limiter, _) = manual("blocked");
     limiter.force_consume(&ada("N/s debt 20", 10), 30);
 
@@ -124,7 +124,7 @@ fn a_debt_survives_a_limit_without_one() {
 }
 
 #[test]
-fn a_flood_of_keys_and_limits_resets_nobody_and_stays_within_the_bound() {
+fn a_flood_of_keys_does_not_reset_exhausted_keys_or_exceed_max_keys() {
     let clock = ManualClock::new();
     let limiter = RateLimiter::builder(Limit::Blocked).max_keys(500).clock(&clock).build().unwrap();
     let slow = TokenBucket::per_day(2);
@@ -133,8 +133,8 @@ fn a_flood_of_keys_and_limits_resets_nobody_and_stays_within_the_bound() {
         assert!(limiter.check(&Key::new(&key).with_limit(slow)).is_allowed());
     }
 
-    // Flood the limiter with keys that have large limits. They use far more tokens than Bob, but a
-    // smaller share of their limits, so they must not get him evicted.
+    // Flood the limiter with keys that have large limits. They use far more tokens than the key
+    // `bob`, but a smaller fraction of their limits, so the limiter must not evict `bob` for them.
     let mut allowed_for_bob = 0;
     for key in 1_000..20_000 {
         clock.advance(Duration::from_millis(10));
@@ -169,10 +169,10 @@ proptest! {
         }
     }
 
-    /// This leaves out windows with a fixed start, because they return all tokens at their usual
-    /// reset time, however late the tokens were taken.
+    /// The test leaves out fixed windows that reset at set times, because they return all tokens at
+    /// the reset, even those that were taken just before it.
     #[test]
-    fn switching_allows_at_most_the_largest_burst_plus_the_highest_rate(
+    fn switching_limits_allows_at_most_the_largest_burst_plus_the_highest_rate(
         limits in prop::collection::vec(
             (
                 prop::sample::select(
@@ -212,7 +212,7 @@ proptest! {
 }
 
 #[test]
-fn a_denied_request_changes_the_refill_only_to_a_higher_rate() {
+fn a_denied_request_with_a_new_limit_can_shorten_but_not_lengthen_the_wait() {
     for (new, seconds) in [
         ("100/day burst N", 3_600),
         ("1/min burst N", 3_600),

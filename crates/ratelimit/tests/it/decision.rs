@@ -10,7 +10,7 @@ use crate::{manual, retry_after};
 const SECOND: Duration = Duration::from_secs(1);
 
 #[test]
-fn a_created_decision_returns_its_arguments() {
+fn getters_return_the_values_passed_to_allow_and_deny() {
     let numbers = |it: Decision| (it.limit(), it.cost(), it.remaining(), it.reset_after());
 
     let allowed = Decision::allow(9, 2, 5, 7 * SECOND, SECOND);
@@ -30,7 +30,8 @@ fn strictest_ranks_by_retry_after_then_delay_then_fewest_tokens() {
         Decision::allow(9, 2, 5, SECOND, SECOND),
         Decision::deny(9, 2, 1, SECOND, SECOND),
         Decision::deny(9, 2, 1, SECOND, Duration::MAX),
-        // A cost above the capacity is stricter than any wait.
+        // This request can never succeed, because its cost (2) exceeds the limit (1). That ranks as
+        // stricter than any wait.
         Decision::deny(1, 2, 1, SECOND, SECOND),
     ];
 

@@ -41,7 +41,8 @@ impl Scene {
         Self { limiter, clock, forgotten }
     }
 
-    /// Calls `visit` for each id on several threads, which also change the plans now and then.
+    /// Calls `visit` for each id, spread over several threads. Now and then, the threads also
+    /// change the limiter's plans.
     fn play(&self, ids: &[u64], random: &mut Random, visit: impl Fn(u64, &mut Random) + Sync) {
         thread::scope(|scope| {
             for ids in ids.chunks(ids.len().div_ceil(THREADS)) {
@@ -80,7 +81,7 @@ fn in_each_scope<K>(id: &K) -> [Key<'_, K>; SCOPES] {
     ]
 }
 
-/// Uses a new key in random ways, but never beyond its own limit.
+/// Calls random limiter methods for a new key, without exceeding that key's limit.
 fn use_honestly(limiter: &RateLimiter, key: &Key<'_, u64>, random: &mut Random) {
     for _ in 0..=random.below(TOKENS) {
         match random.below(10) {
@@ -95,7 +96,7 @@ fn use_honestly(limiter: &RateLimiter, key: &Key<'_, u64>, random: &mut Random) 
 }
 
 #[test]
-fn the_keys_stay_bounded_and_none_is_denied_because_of_others() {
+fn the_limiter_respects_max_keys_and_denies_no_key_because_of_other_keys() {
     const BOUNDS: [usize; 6] = [1, 2, 7, 100, 520, 1_100];
 
     for seed in 0..size(10, 300) {
@@ -177,7 +178,7 @@ fn each_key_is_either_stored_or_reported_as_forgotten() {
 }
 
 #[test]
-fn idle_keys_beyond_a_lowered_bound_are_not_reported_as_forgotten() {
+fn idle_keys_dropped_after_lowering_max_keys_are_not_reported_as_forgotten() {
     let options = RateLimiter::builder(TokenBucket::per_hour(1));
     let Scene { limiter, clock, forgotten } = Scene::new(options.clone().max_keys(2_000));
     assert!((0..2_000).all(|key| limiter.check(&key).is_allowed()));

@@ -1,4 +1,5 @@
-//! The methods of `RateLimit`, with each way to choose the limit.
+//! Tests the methods of `RateLimit` with keys that use the default plan, a named plan, or a custom
+//! limit.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,7 +22,7 @@ fn limiter_and_keys() -> (Arc<dyn RateLimit>, [Key<'static>; 3]) {
 }
 
 #[tokio::test]
-async fn every_method_uses_the_plan_of_its_key_and_no_other() {
+async fn checks_refunds_and_consumption_affect_only_the_plan_that_the_key_selects() {
     for (chosen, name) in ["free", "pro", "custom"].into_iter().enumerate() {
         let (limiter, keys) = limiter_and_keys();
         let key = &keys[chosen];
@@ -44,7 +45,7 @@ async fn every_method_uses_the_plan_of_its_key_and_no_other() {
 }
 
 #[tokio::test]
-async fn take_denies_a_request_that_a_check_would_delay() {
+async fn the_take_method_denies_a_request_that_check_would_delay() {
     let (limiter, _) = manual("leaky 1/h queue 5");
     let key = Key::new("ada");
     assert!(limiter.take(&key, 1, false).await.is_allowed());
@@ -85,7 +86,7 @@ fn retry_after_secs_rounds_up_and_is_none_if_no_retry_can_succeed() {
 }
 
 #[test]
-fn reconfigure_reports_exactly_the_limits_that_start_from_scratch() {
+fn reconfigure_reports_exactly_the_limits_that_inherit_no_usage() {
     let limits = ["unlimited", "blocked", "0/s", "9/h", "log 9/day", "unlimited, fixed 9/s"];
     for old in limits {
         for new in ["9/1ms", "9/h", "sliding 9/day"] {
@@ -103,7 +104,7 @@ fn reconfigure_reports_exactly_the_limits_that_start_from_scratch() {
 
 #[cfg(feature = "serde")]
 #[test]
-fn a_file_has_a_limit_or_plans_and_can_be_reloaded() {
+fn a_config_file_needs_a_limit_or_plans_and_can_be_reloaded() {
     let read = |text: &str| toml::from_str::<RateLimiterBuilder>(text);
     let single = read(r#"limit = "5/day""#).unwrap();
     assert_eq!(single, RateLimiter::builder(TokenBucket::per_day(5)));
@@ -129,7 +130,7 @@ fn a_config_file_can_set_max_keys() {
 }
 
 #[test]
-fn a_restarted_limit_is_reported_with_its_plan() {
+fn the_message_for_a_restarted_limit_names_the_limit_and_its_plan() {
     let (limiter, _) = manual("unlimited");
     let restarted = RateLimit::reconfigure(&limiter, plan("free", "9/h").into()).unwrap();
 
@@ -138,7 +139,7 @@ fn a_restarted_limit_is_reported_with_its_plan() {
 }
 
 #[test]
-fn a_key_has_the_plan_or_the_limit_that_was_set_last() {
+fn the_last_call_of_with_plan_or_with_limit_on_a_key_wins() {
     let limit = Limit::from(TokenBucket::per_hour(9));
     let ada = Key::new("ada");
 
@@ -171,7 +172,7 @@ fn debug_output_shows_the_plan_but_never_the_key() {
 /// Users who come from governor keep their limiter in an `Arc`. With the `RateLimit` trait in
 /// scope, their calls must still resolve to the limiter's own methods.
 #[test]
-fn the_trait_shadows_no_method_of_a_limiter_in_an_arc() {
+fn the_rate_limit_trait_does_not_shadow_the_methods_of_a_limiter_in_an_arc() {
     let limiter = Arc::new(RateLimiter::single(TokenBucket::per_day(10)));
 
     assert!(limiter.check("ada").is_allowed() && limiter.check_n("ada", 2).is_allowed());

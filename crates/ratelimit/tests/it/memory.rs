@@ -5,8 +5,9 @@ use std::time::Duration;
 use voussoir_core::ManualClock;
 use voussoir_ratelimit::{Key, RateLimiter, SlidingWindowLog, TokenBucket};
 
-/// The number of keys in a flood. Tables with up to 64 slots never shrink, so the flood has to
-/// exceed that in every shard, even on a machine with 16 CPUs and thus 1,024 shards.
+/// The number of keys in a flood. A shard's table never shrinks if it has at most 64 slots, so the
+/// flood must put more than 64 keys into every shard, even on a machine with 16 CPUs and thus 1,024
+/// shards.
 const FLOOD: u64 = 200_000;
 
 fn flooded(clock: &ManualClock) -> RateLimiter {
@@ -20,7 +21,7 @@ fn flooded(clock: &ManualClock) -> RateLimiter {
 }
 
 #[test]
-fn new_keys_release_the_memory_of_a_flood() {
+fn a_trickle_of_new_keys_frees_the_memory_left_by_a_flood_of_keys() {
     let clock = ManualClock::new();
     let limiter = flooded(&clock);
     let full = limiter.memory_bytes();
@@ -52,7 +53,7 @@ fn long_keys_take_no_more_memory_than_short_ones() {
 }
 
 #[test]
-fn a_known_key_does_not_allocate() {
+fn checking_an_existing_key_does_not_allocate() {
     let (limiter, _) = crate::manual("9/s, fixed 9/s, sliding 9/s");
     let check = || assert!(limiter.check("ada").is_allowed());
     check();
@@ -95,7 +96,7 @@ fn the_reported_memory_grows_by_what_the_keys_allocate() {
 }
 
 #[test]
-fn a_new_key_releases_the_memory_of_removed_keys() {
+fn adding_a_key_frees_the_memory_of_removed_keys() {
     let builder = RateLimiter::builder(TokenBucket::per_hour(1)).max_keys(250);
     let limiter = builder.clock(&ManualClock::new()).build().unwrap();
     assert!((0..250).all(|key| limiter.check(&key).is_allowed()));

@@ -5,7 +5,7 @@ use std::time::Duration;
 use voussoir_ratelimit::{FixedWindow, LeakyBucket, Limit, ManualClock, RateLimiter, TokenBucket};
 
 #[test]
-fn a_limit_can_be_read_from_its_text() {
+fn a_limit_can_be_parsed_from_a_string() {
     let bucket =
         ["10/s", "100/min burst 20", "1000/h", "1/day burst 7", "5/30s", "3/1h30m", "1/1ns"];
     let others = [
@@ -51,7 +51,7 @@ fn a_limit_can_be_read_from_its_text() {
 }
 
 #[test]
-fn errors_name_the_column_and_what_is_expected() {
+fn parse_errors_name_the_column_and_what_is_expected() {
     let cases = [
         ("", "number `` at column 1: expected 0 to 4294967295"),
         ("ten/s", "algorithm `ten` at column 1: expected leaky, fixed, sliding, log"),
@@ -97,7 +97,7 @@ proptest::proptest! {
 
 #[cfg(feature = "serde")]
 #[test]
-fn serde_reads_and_writes_the_text() {
+fn serde_reads_and_writes_a_limit_as_a_string() {
     let limit: Limit = serde_json::from_str(r#""100/min burst 20""#).expect("a limit");
     assert_eq!(limit, TokenBucket::per_minute(100).burst(20).into());
     assert_eq!(serde_json::to_string(&limit).expect("a string"), r#""100/min burst 20""#);
@@ -109,7 +109,7 @@ fn serde_reads_and_writes_the_text() {
 
 /// The message used to show the wait in nanoseconds, which made every log line different.
 #[test]
-fn messages_round_the_wait_up_to_milliseconds() {
+fn denial_messages_round_the_wait_up_to_milliseconds() {
     let bucket = TokenBucket::new(1, Duration::from_nanos(29_967_248_883));
     let limiter = RateLimiter::builder(bucket).clock(&ManualClock::new()).build().expect("valid");
     assert!(limiter.check("all").is_allowed());
@@ -121,7 +121,7 @@ fn messages_round_the_wait_up_to_milliseconds() {
 }
 
 #[test]
-fn options_without_an_effect_leave_a_limit_equal() {
+fn options_without_an_effect_do_not_make_two_limits_unequal() {
     let leaky = LeakyBucket::per_second(5);
     assert_eq!(leaky.queue(0), leaky);
 
@@ -148,7 +148,7 @@ fn a_limit_reports_its_capacity_and_refill_time() {
 }
 
 #[test]
-fn a_bucket_has_no_debt_unless_one_is_set() {
+fn max_debt_of_a_token_bucket_defaults_to_zero() {
     let bucket = TokenBucket::per_second(5);
     assert_eq!([bucket.max_debt(), bucket.debt(20).max_debt()], [0, 20]);
 }

@@ -1,4 +1,5 @@
-//! A process that is busy must not conclude that Redis is down, but must still notice a backlog.
+//! A process whose runtime is busy must not mistake its own delays for a Redis outage. It must
+//! still notice when too many rate limit checks are queued.
 
 use std::time::{Duration, Instant};
 
@@ -9,7 +10,7 @@ use crate::server::Server;
 use crate::{options, skip_first_wait, snowflake};
 
 #[tokio::test]
-async fn a_busy_process_keeps_its_limits_locks_and_ids() {
+async fn shared_limits_locks_and_worker_ids_keep_working_while_the_runtime_is_busy() {
     let Some(server) = Server::start(&[]) else { return };
     skip_first_wait(&server, "workers");
     let redis = Redis::connect(&server.url()).await.unwrap();
@@ -40,9 +41,9 @@ async fn a_busy_process_keeps_its_limits_locks_and_ids() {
 
 /// The runtime stalls for 150 ms at a time, and completes 256 checks between two stalls. The last
 /// of the 8,192 checks would therefore wait for 5 s, unless the limiter notices the backlog and
-/// falls back.
+/// decides without Redis (`when_down`).
 #[tokio::test]
-async fn stalls_do_not_hide_a_backlog_of_many_keys() {
+async fn the_limiter_notices_a_backlog_of_checks_even_while_the_runtime_stalls() {
     let Some(server) = Server::start(&[]) else { return };
     let redis = crate::try_connect(&server.url()).await.unwrap();
     let redis = redis.with_queue_timeout(Duration::from_secs(60));

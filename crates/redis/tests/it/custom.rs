@@ -23,7 +23,7 @@ fn is_long() -> bool {
 }
 
 #[tokio::test]
-async fn many_keys_with_10_000_limits_agree_with_the_model() {
+async fn many_keys_with_10_000_custom_limits_agree_with_the_reference_model() {
     let Some(server) = Server::start(&[]) else { return };
     let clock = ManualClock::new();
     clock.set(Nanos::from_secs(1_800_000_000));
@@ -144,8 +144,9 @@ async fn lowering_a_limit_grants_no_new_burst_on_any_node() {
 
             assert!(!other.check(&key(new, "3")).await.is_allowed(), "{id}");
             assert!(!one.check(&key(old, "5")).await.is_allowed(), "{id} and back");
-            // `other` remembers its denial, but must not apply it to a higher limit. Of the 8
-            // tokens, 5 were taken earlier, and this check takes one more.
+            // `other` remembers that it denied the key at a limit of 3, but must not reuse that
+            // denial for a limit of 8. Of the 8 tokens, 5 were taken earlier, and this check takes
+            // one more.
             assert_eq!(other.check(&key(new, "8")).await.remaining(), 2, "{id}");
         }
     }

@@ -9,10 +9,10 @@ use crate::server::{Server, free_port, wait_until};
 /// The options for a server that keeps all of its data across a restart.
 pub(crate) const DURABLE: &[&str] = &["--appendonly", "yes", "--appendfsync", "always"];
 
-/// The user and the password of [`documented_acl`].
+/// The user name and password from [`documented_acl`], in the form that a Redis URL needs.
 pub(crate) const LOGIN: &str = "app:secret@";
 
-/// Returns the `ACL SETUSER` command that the `operations` page recommends.
+/// Returns the `ACL SETUSER` command that the documentation in `src/operations.rs` recommends.
 pub(crate) fn documented_acl() -> &'static str {
     let mut lines =
         include_str!("../../src/operations.rs").lines().map(|line| line.trim_start_matches("//! "));

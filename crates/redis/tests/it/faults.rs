@@ -53,7 +53,7 @@ async fn watch(limiter: &SharedLimiter, time: Duration) -> Seen {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn checks_do_not_wait_for_a_killed_server() {
+async fn rate_limit_checks_fall_back_within_the_timeout_after_redis_is_killed() {
     let Some(mut server) = Server::start(&[]) else { return };
     let limiter = limiter(&Redis::connect(&server.url()).await.unwrap());
     assert_eq!(watch(&limiter, Duration::from_millis(200)).await.fallbacks, 0);
@@ -77,7 +77,8 @@ async fn few_callers_wait_for_a_server_that_hangs() {
     let seen = watch(&limiter, Duration::from_secs(2)).await;
     server.signal("-CONT");
     assert!(seen.shared <= 1 && seen.longest < TIMEOUT + SLACK, "{seen:?}");
-    // Only one call should wait for the timeout. Allow five more, which a busy machine may delay.
+    // Only one call should wait for the timeout. Allow five more, because a busy machine can delay
+    // other calls by just as long.
     assert!(seen.waited <= 1 + 5, "{seen:?}");
 
     let seen = watch(&limiter, Duration::from_secs(3)).await;
@@ -85,7 +86,7 @@ async fn few_callers_wait_for_a_server_that_hangs() {
 }
 
 #[tokio::test]
-async fn when_down_decides_a_check_if_redis_returns_an_error() {
+async fn the_when_down_option_decides_a_check_if_redis_returns_an_error() {
     let Some(server) = Server::start(&["--requirepass", "secret"]) else { return };
     assert!(Redis::connect(&server.url()).await.is_err());
     let url = server.url().replace("://", "://:secret@");
@@ -225,7 +226,7 @@ async fn an_outage_under_load_causes_few_new_connections() {
 }
 
 #[tokio::test]
-async fn callers_that_cancel_early_also_notice_a_server_that_hangs() {
+async fn a_hung_server_is_detected_even_if_callers_cancel_before_the_timeout() {
     let Some(server) = Server::start(&[]) else { return };
     let limiter = limiter(&crate::connect(&server).await.with_timeout(Duration::from_secs(1)));
     assert!(limiter.check("ada").await.is_allowed());
@@ -279,7 +280,7 @@ async fn the_local_fallback_continues_from_the_last_known_usage() {
 
 /// In this scenario, Redis also holds a cache whose entries expire later than the limiter's.
 #[tokio::test]
-async fn volatile_lru_keeps_limits_that_are_in_use() {
+async fn volatile_lru_eviction_keeps_rate_limit_counts_that_are_in_use() {
     let Some(server) = Server::start(&["--maxmemory-policy", "volatile-lru", "--maxmemory", "8mb"])
     else {
         return;

@@ -21,7 +21,7 @@ async fn connect(url: &str) -> Redis {
     patient(try_connect(url).await.unwrap())
 }
 
-/// Returns whether a check is answered by Redis, instead of falling back.
+/// Returns whether a rate limit check is answered by Redis, and not by the limiter's fallback.
 async fn works(redis: &Redis) -> bool {
     options("1000000/day").build(redis).unwrap().check("ada").await.is_allowed()
 }
@@ -110,7 +110,7 @@ async fn set_password_reauthenticates_every_open_connection() {
 }
 
 #[tokio::test]
-async fn a_new_subscription_has_the_new_password() {
+async fn a_subscription_after_set_password_uses_the_new_password() {
     let Some(server) = deployment::server(&[]) else { return };
     let redis = connect(&url(server.port())).await;
     server.run("ACL SETUSER app >new <secret &news +subscribe");
@@ -132,7 +132,7 @@ async fn a_password_can_be_set_while_the_server_is_down() {
 }
 
 #[tokio::test]
-async fn the_refusal_of_the_old_password_is_not_blamed_on_the_new_one() {
+async fn a_late_rejection_of_the_old_password_does_not_fail_set_password() {
     let Some(server) = deployment::server(&[]) else { return };
     let proxy = Proxy::start(server.port(), Duration::from_millis(200)).await;
     let redis =
@@ -172,7 +172,7 @@ async fn a_refused_password_is_an_error_that_does_not_leak_the_password() {
 }
 
 #[tokio::test]
-async fn nodes_that_announce_addresses_need_the_server_name() {
+async fn tls_to_nodes_that_announce_ip_addresses_needs_the_server_name_option() {
     let Some(certificates) = Certificates::with(Certificates::ELLIPTIC, "DNS:localhost") else {
         return;
     };
@@ -200,7 +200,7 @@ async fn nodes_that_announce_addresses_need_the_server_name() {
 }
 
 #[tokio::test]
-async fn new_connections_use_renewed_certificates_once_they_are_complete() {
+async fn new_connections_use_renewed_certificates_once_the_matching_key_is_also_in_place() {
     let Some(files) = Certificates::new() else { return };
     let port = free_port();
     let Some(mut server) = deployment::server(&files.server_options(port)) else { return };

@@ -39,7 +39,7 @@ async fn connections_together_allow_exactly_the_limit() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn processes_with_dropped_calls_stay_within_the_limit() {
+async fn several_processes_stay_within_the_limit_even_if_checks_are_canceled() {
     let Some(server) = Server::start(&[]) else { return };
     for text in ["1/h burst 1000", "fixed 1000/365day"] {
         let mut tasks = Vec::new();
@@ -193,7 +193,7 @@ async fn a_cached_denial_reports_the_full_wait_and_expires_within_a_second() {
 }
 
 #[tokio::test]
-async fn a_reply_from_before_a_refund_does_not_deny_the_key_after_it() {
+async fn a_denial_from_before_a_refund_is_not_reused_after_the_refund() {
     let Some(server) = Server::start(&[]) else { return };
     let limiter = options("1/h").clock(&ManualClock::new()).build(&connect(&server).await).unwrap();
     assert!(limiter.check("ada").await.is_allowed());
@@ -222,7 +222,7 @@ async fn a_limit_keeps_its_count_when_a_longer_one_is_added_or_removed() {
 }
 
 #[tokio::test]
-async fn a_process_with_old_plans_does_not_erase_a_new_quota() {
+async fn a_process_with_old_plans_does_not_erase_the_count_of_a_newly_added_limit() {
     let Some(server) = Server::start(&[]) else { return };
     let redis = connect(&server).await;
     for algorithm in ["", "fixed", "sliding", "log"] {
@@ -239,7 +239,7 @@ async fn a_process_with_old_plans_does_not_erase_a_new_quota() {
 }
 
 #[tokio::test]
-async fn limits_with_the_same_period_keep_their_counts_in_any_order() {
+async fn limits_with_the_same_period_keep_their_counts_when_reordered() {
     let Some(server) = Server::start(&[]) else { return };
     let limiter = options("10/h, 3600000/h burst 99").build(&connect(&server).await).unwrap();
     assert!(limiter.check_n("ada", 5).await.is_allowed());

@@ -10,7 +10,7 @@ use crate::server::Server;
 use crate::{connect, options};
 
 #[tokio::test]
-async fn unlimited_and_blocked_work_alone_and_unlimited_combines_with_a_limit() {
+async fn the_limits_unlimited_and_blocked_work_and_unlimited_can_be_combined() {
     let Some(server) = Server::start(&[]) else { return };
     let redis = connect(&server).await;
 
@@ -67,7 +67,7 @@ async fn keys_may_contain_any_characters() {
 }
 
 #[tokio::test]
-async fn a_long_log_is_searched_with_few_reads() {
+async fn a_long_sliding_log_is_searched_with_few_redis_reads() {
     let Some(server) = Server::start(&[]) else { return };
     let process = async || options("log 2000/h").build(&connect(&server).await).unwrap();
     let one = process().await;
@@ -79,8 +79,8 @@ async fn a_long_log_is_searched_with_few_reads() {
 
     let control = &mut server.connection();
     redis::cmd("CONFIG").arg("RESETSTAT").exec(control).unwrap();
-    // Denying this cost requires the time at which the newest request expires, so the script has to
-    // search to the far end of the log.
+    // To deny a check for all 2,000 tokens, the script needs the time at which the newest request
+    // expires, so it has to search to the far end of the log.
     assert!(!other.check_n("ada", 2_000).await.is_allowed());
 
     let stats: redis::InfoDict = redis::cmd("INFO").arg("commandstats").query(control).unwrap();
@@ -90,7 +90,7 @@ async fn a_long_log_is_searched_with_few_reads() {
 }
 
 #[tokio::test]
-async fn all_features_can_use_one_connection_and_one_name() {
+async fn a_limiter_a_lock_and_an_id_lease_can_share_a_connection_and_a_name() {
     let Some(server) = Server::start(&[]) else { return };
     let redis = connect(&server).await;
     let limiter = voussoir_redis::SharedLimiter::builder("ids", crate::plan("ids", "1000000/h"))

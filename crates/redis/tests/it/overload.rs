@@ -16,7 +16,8 @@ use crate::server::Server;
 
 const FLOOD: usize = 4_096;
 const LATENCY: Duration = Duration::from_millis(40);
-/// The timeout of a call. It is shorter than the flood, which takes 16 round trips.
+/// The timeout of a call. It is shorter than the 16 round trips that Redis needs to answer all
+/// `FLOOD` calls.
 const TIMEOUT: Duration = Duration::from_millis(500);
 
 async fn process(proxy: &Proxy, queue_timeout: Duration) -> Redis {
@@ -68,16 +69,17 @@ async fn two_processes_admit_exactly_the_limit_of_a_flood_and_deny_no_other_clie
 
 #[tokio::test]
 #[ignore = "the default timeout of 50 ms needs a quiet machine"]
-async fn a_flood_is_exact_with_the_default_timeouts() {
+async fn the_limit_stays_exact_during_a_flood_with_the_default_timeouts() {
     let Some(server) = Server::start(&[]) else { return };
     let process = async || crate::try_connect(&server.url()).await.unwrap();
-    // Use a smaller burst. An unoptimized build needs about 200 ms for 4,096 checks, which is when
-    // a backlog of many keys starts to fall back.
+    // Check only 1,024 new keys at once. An unoptimized build needs about 200 ms for 4,096 checks,
+    // and after that long, a backlog of many keys counts as an outage, so the limiter uses its
+    // fallback.
     flood_two_processes([process().await, process().await], 1_024).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_flood_beyond_the_queue_timeout_is_denied_but_other_keys_are_not() {
+async fn a_flooded_keys_checks_are_denied_at_the_queue_timeout_but_other_keys_still_work() {
     let Some(server) = Server::start(&[]) else { return };
     let proxy = Proxy::start(server.port(), LATENCY * 2).await;
 
@@ -101,11 +103,11 @@ async fn a_flood_beyond_the_queue_timeout_is_denied_but_other_keys_are_not() {
     }
 }
 
-/// The server never goes silent for as long as the timeout, but it needs 4.8 s for all calls. With
-/// these timeouts, a fixed queue timeout of 2 s would expire before the server is recognized as
-/// slow.
+/// The server answers more often than once per timeout, but it needs 4.8 s for all calls. If the
+/// queue timeout were fixed at 2 s instead of growing with the timeout, it would expire before the
+/// server is recognized as slow.
 #[tokio::test]
-async fn a_slow_server_is_an_outage_in_which_when_down_decides() {
+async fn a_slow_server_counts_as_an_outage_so_the_when_down_option_applies() {
     let Some(server) = Server::start(&[]) else { return };
     let proxy = Proxy::start(server.port(), Duration::from_millis(300)).await;
     let redis =
@@ -168,7 +170,7 @@ async fn unpolled_calls_do_not_block_other_calls() {
 }
 
 #[tokio::test]
-async fn calls_in_flight_are_bounded() {
+async fn at_most_256_calls_are_sent_to_a_frozen_server() {
     let Some(server) = Server::start(&[]) else { return };
     let redis = crate::connect(&server).await.with_timeout(Duration::from_millis(200));
     let limiter = options("100000/365day").build(&redis).unwrap();

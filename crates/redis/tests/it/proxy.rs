@@ -28,7 +28,8 @@ enum Fault {
 }
 
 impl Proxy {
-    /// A target port for which the proxy accepts connections but never answers.
+    /// A special value for the target port. With it, the proxy accepts connections but never
+    /// answers.
     pub(crate) const NOWHERE: u16 = 0;
 
     /// Forwards to the port `target`, and delays each reply by `latency`.

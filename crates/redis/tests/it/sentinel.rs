@@ -1,4 +1,5 @@
-//! Connecting through Redis Sentinel. `matrix` covers the failover after a primary is killed.
+//! Tests connections through Redis Sentinel. The `matrix` module covers the failover after a
+//! primary is killed.
 
 use std::time::Duration;
 
@@ -8,10 +9,10 @@ use crate::deployment::{self, Certificates, LOGIN, replica_of, words};
 use crate::server::{Server, free_port};
 use crate::{eventually, options};
 
-/// The old primary keeps accepting writes for several seconds, so no error tells the client that it
-/// has been replaced.
+/// After a planned failover, the old primary keeps accepting writes for several seconds. The client
+/// must therefore find the new primary without getting an error from the old one.
 #[tokio::test]
-async fn a_planned_failover_is_followed_with_tls_and_separate_passwords() {
+async fn the_client_follows_a_planned_failover_with_tls_and_a_separate_sentinel_password() {
     let Some(certificates) = Certificates::new() else { return };
     let with_tls =
         |port| [certificates.server_options(port), words("--tls-replication yes")].concat();
@@ -51,7 +52,7 @@ async fn a_planned_failover_is_followed_with_tls_and_separate_passwords() {
 }
 
 #[tokio::test]
-async fn one_sentinel_with_an_old_primary_is_outvoted() {
+async fn a_sentinel_that_reports_an_old_primary_is_outvoted_by_the_other_two() {
     let Some(old) = Server::start(&[]) else { return };
     let new = Server::start(&[]).unwrap();
     let sentinels = [&old, &new, &new].map(|primary| {

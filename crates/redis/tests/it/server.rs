@@ -119,8 +119,8 @@ impl Drop for Server {
     }
 }
 
-/// Returns a free port below the ephemeral range, so that no outgoing connection takes it while its
-/// server restarts.
+/// Returns a free port below the ephemeral range, so that no outgoing connection can take the port
+/// while a test restarts the server that uses it.
 pub(crate) fn free_port() -> u16 {
     static NEXT: AtomicU32 = AtomicU32::new(0);
     loop {

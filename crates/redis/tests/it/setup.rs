@@ -69,7 +69,7 @@ async fn errors_say_what_is_wrong_and_never_contain_the_password() {
 }
 
 #[tokio::test]
-async fn the_documented_acl_is_enough_for_each_type() {
+async fn the_documented_acl_is_enough_for_each_type_that_uses_redis() {
     let Some(server) = Server::start(&[]) else { return };
     server.run(documented_acl());
     let url = server.url().replace("://", &format!("://{LOGIN}"));

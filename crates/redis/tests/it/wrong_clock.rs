@@ -22,12 +22,12 @@ const TTL: Duration = Duration::from_secs(2);
 const HOUR: Duration = Duration::from_secs(3600);
 
 #[tokio::test]
-async fn an_hour_long_wait_is_logged_and_the_documented_steps_end_it() {
+async fn an_hour_long_wait_for_a_worker_id_is_logged_and_the_documented_recovery_works() {
     let Some(host) = Host::start() else { return };
     let (log, _guard) = Log::start();
 
-    // A new server waits before it leases worker ids. Make it store the end of that wait while its
-    // clock is an hour ahead.
+    // A new Redis server leases no worker ids until an initial wait has passed. Make the server
+    // store the end time of that wait while its clock is an hour ahead.
     host.set_clock_ahead(HOUR);
     eventually("the first wait has begun", async || {
         _ = timeout(TTL / 20, host.start_process(0)).await;
@@ -59,7 +59,7 @@ async fn the_documented_steps_fix_a_lease_that_begins_in_an_hour() {
 }
 
 #[tokio::test]
-async fn deleting_the_key_frees_worker_ids_that_stay_taken() {
+async fn deleting_the_redis_key_frees_worker_ids_that_a_wrong_clock_left_taken() {
     let Some(host) = Host::start() else { return };
     let stuck = host.start_process_with_a_future_lease(0).await;
 
@@ -75,7 +75,7 @@ async fn deleting_the_key_frees_worker_ids_that_stay_taken() {
 }
 
 #[tokio::test]
-async fn a_cut_off_holders_ids_are_duplicated_only_if_the_whole_key_is_deleted() {
+async fn a_partitioned_lease_holders_ids_repeat_only_if_the_whole_redis_key_is_deleted() {
     let repeats_ids = async |command| {
         let host = Host::start()?;
         skip_first_wait(&host.server, KEY);
@@ -107,13 +107,14 @@ async fn a_cut_off_holders_ids_are_duplicated_only_if_the_whole_key_is_deleted()
 }
 
 #[tokio::test]
-async fn a_running_process_warns_once_if_all_workers_stay_taken_for_an_hour() {
+async fn a_running_process_warns_once_if_all_worker_ids_stay_taken_for_an_hour() {
     let Some(server) = Server::start(&[]) else { return };
     skip_first_wait(&server, KEY);
     let _holder = start(&connect(&server).await, 0, HOUR).await.unwrap();
     let (log, _guard) = Log::start();
 
-    // The process starts during an outage, so only its background task learns of the wait.
+    // The process starts while Redis is unreachable, so only its background task finds out that it
+    // must wait an hour for a worker id.
     let network = Proxy::start(Proxy::NOWHERE, Duration::ZERO).await;
     let redis = Redis::connect_lazy(&network.url()).unwrap();
     let ids = start(&redis, 0, TTL / 4).await.unwrap();
@@ -133,10 +134,11 @@ async fn a_running_process_warns_once_if_all_workers_stay_taken_for_an_hour() {
 }
 
 /// A Redis server whose clock can be set ahead. libfaketime does not work with Redis's allocator,
-/// so a proxy swaps the script for one that adds an offset to the time.
+/// so a proxy replaces the lease script, `workers.lua`, with a version that adds an offset to the
+/// time.
 struct Host {
     server: Server,
-    /// The port of the proxy.
+    /// The port of the proxy that replaces the lease script.
     port: u16,
 }
 
@@ -184,8 +186,8 @@ impl Host {
         ids
     }
 
-    /// Restarts the process, which is the last recovery step, and checks that it gets ids after one
-    /// ttl.
+    /// Restarts the process, which is the last recovery step, and checks that the process gets ids
+    /// after waiting for one lease `TTL`.
     async fn restart_process(&self, worker_bits: u32) -> LeasedSnowflake {
         let began = Instant::now();
         let started = timeout(2 * TTL, self.start_process(worker_bits)).await;

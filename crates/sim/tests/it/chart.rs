@@ -37,7 +37,7 @@ fn a_run_without_calls_has_a_chart_and_a_table() {
 }
 
 #[test]
-fn the_chart_of_a_comparison_shows_the_totals_and_the_most_different_seed() {
+fn a_comparison_chart_shows_the_totals_and_the_seed_where_the_clients_differ_most() {
     let simulation = Simulation::new().servers(1).rate(1.0).utilization(0.1).fault(SOME_ERRORS);
     let compare = |seeds| simulation.compare(seeds, one_attempt, three_attempts).unwrap();
     let most_different = (0..3).max_by_key(|&seed| {

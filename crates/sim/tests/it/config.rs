@@ -13,7 +13,7 @@ use voussoir_sim::{
 use crate::common::*;
 
 #[test]
-fn an_invalid_simulation_names_its_option() {
+fn the_error_for_an_invalid_simulation_names_the_wrong_option() {
     let new = Simulation::new;
     let cases = [
         ("servers", new().servers(0)),
@@ -46,7 +46,7 @@ fn an_invalid_simulation_names_its_option() {
 }
 
 #[test]
-fn an_invalid_scenario_names_its_option() {
+fn the_error_for_an_invalid_scenario_names_the_wrong_option() {
     let new = || Scenario::new().servers(2);
     let down = |time| Fault::new(FaultKind::Down, time);
     let cases = [
@@ -88,7 +88,7 @@ fn an_invalid_scenario_names_its_option() {
 }
 
 #[test]
-fn a_search_without_seeds_does_not_pass() {
+fn an_empty_seed_range_is_a_configuration_error() {
     let Err(CheckError::Config(error)) = Simulation::new().check(5..5, one_attempt) else {
         panic!()
     };
@@ -98,7 +98,7 @@ fn a_search_without_seeds_does_not_pass() {
 }
 
 #[test]
-fn each_seed_draws_a_valid_scenario() {
+fn scenarios_generated_from_random_seeds_are_valid() {
     let always = |simulation: Simulation, &ingredient| simulation.ingredient(ingredient, 1.0);
     let everything = Ingredient::ALL.iter().fold(Simulation::new(), always);
     let extreme = everything.clone().timeout(Duration::from_millis(50)).rate(0.001);
@@ -112,7 +112,7 @@ fn each_seed_draws_a_valid_scenario() {
 
 #[cfg(feature = "serde")]
 #[test]
-fn a_file_can_express_simulations_and_scenarios() {
+fn simulations_and_scenarios_can_be_read_from_toml() {
     let text = "servers = 3\ntimeout = '2s'\ncalls = ['get']\nfault = 'hang'\n\
                 ingredients = { zones = 0.5 }";
     let expected = Simulation::new().servers(3).timeout(secs(2)).calls([CallKind::Get]);
@@ -169,7 +169,7 @@ fn fault_kind() -> impl Strategy<Value = FaultKind> {
     ]
 }
 
-/// Generates a scenario with up to three options at the edges of their ranges, or beyond. With more
+/// Generates a scenario in which up to three options have extreme or out-of-range values. With more
 /// such options, the scenario would hardly ever be valid.
 fn scenario() -> impl Strategy<Value = Scenario> {
     let option = (0..22, count(), count(), time(), period(), number(), fault_kind());
@@ -218,7 +218,7 @@ proptest! {
     })]
 
     #[test]
-    fn no_scenario_panics(scenario in scenario()) {
+    fn scenarios_with_extreme_options_do_not_panic(scenario in scenario()) {
         let text = scenario.to_string();
         match scenario.run(three_attempts) {
             Ok(report) => {
@@ -233,7 +233,7 @@ proptest! {
     }
 
     #[test]
-    fn no_simulation_panics(
+    fn simulations_with_extreme_options_do_not_panic(
         options in prop::collection::vec((0..13, count(), number(), time(), fault_kind()), 1..5),
         seed in any::<u64>(),
     ) {

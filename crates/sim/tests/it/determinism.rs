@@ -35,14 +35,14 @@ fn a_seed_gives_the_same_report_each_time() {
 }
 
 #[tokio::test]
-async fn a_runtime_around_the_test_changes_nothing() {
+async fn a_simulation_gives_the_same_report_inside_and_outside_a_tokio_runtime() {
     assert_eq!(play(1), std::thread::spawn(|| play(1)).join().unwrap());
 }
 
 /// Lists of known seeds rely on each seed always producing the same scenario. If you change this
 /// test, update those lists, too.
 #[test]
-fn a_seed_still_generates_the_same_scenario() {
+fn a_known_seed_generates_the_same_scenario_as_in_earlier_versions() {
     assert_eq!(
         Simulation::new().scenario(166).unwrap().to_string(),
         "seed 166; servers: 20 x 1 workers, 200 ms exponential, queue 8, finish canceled calls; \

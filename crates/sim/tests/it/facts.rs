@@ -1,5 +1,5 @@
-//! The facts that users state about their dependency, such as its queue length, hold in every
-//! generated scenario.
+//! Checks that what a user sets explicitly on a `Simulation`, such as the dependency's queue
+//! length, holds in every generated scenario.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use voussoir_sim::{Cluster, Distribution, FaultKind, Property, Simulation};
 use crate::common::*;
 
 #[test]
-fn no_seed_and_no_ingredient_changes_a_stated_fact() {
+fn generated_scenarios_never_override_an_explicit_simulation_option() {
     let simulation = Simulation::new()
         .all_ingredients()
         .queue(7)
@@ -44,7 +44,7 @@ fn no_seed_and_no_ingredient_changes_a_stated_fact() {
 }
 
 #[test]
-fn idle_servers_have_the_stated_percentiles() {
+fn idle_servers_have_the_configured_latency_percentiles() {
     let simulation = Simulation::new().servers(2).rate(100.0).utilization(0.05).timeout(secs(1));
     let simulation =
         simulation.latency(millis(20), millis(400)).fault(FaultKind::Slow { factor: 1.0 });
@@ -80,7 +80,7 @@ fn each_process_has_a_client_of_its_own() {
 }
 
 #[test]
-fn the_margins_for_many_processes_still_tell_good_clients_from_bad_ones() {
+fn property_checks_still_tell_good_clients_from_bad_ones_with_many_processes() {
     let retries = Policy::builder()
         .timeout(secs(30))
         .attempt_timeout(secs(1))

@@ -24,7 +24,7 @@ fn status(code: u16, retry_after: bool) -> FaultKind {
 }
 
 #[test]
-fn http_and_grpc_fail_the_same_calls_as_a_closure() {
+fn simulated_faults_fail_the_same_calls_over_http_and_grpc_as_without_a_tower_stack() {
     use FaultKind::{BrokenBody, Crash, Down, Hang};
 
     for kind in [Down, Hang, Crash, BrokenBody, status(500, false), status(429, true)] {
@@ -103,7 +103,7 @@ fn the_method_or_the_grpc_path_tells_whether_a_call_is_idempotent() {
 }
 
 #[test]
-fn a_request_without_its_extensions_fails() {
+fn a_simulated_call_fails_if_middleware_drops_the_request_extensions() {
     let report = Scenario::new().rate(1.0).run(|cluster| {
         let service =
             cluster.map_request(|request: Request<SimBody>| Request::new(request.into_body()));

@@ -1,5 +1,6 @@
-//! Weights, zones, cold servers, membership changes, and caller behavior all work as documented,
-//! and cause no false alarms.
+//! Checks that the optional ingredients of a scenario work as documented, and cause no false
+//! reports of violations. They include weights, zones, servers that warm up, membership changes,
+//! and caller behavior.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -35,7 +36,7 @@ fn busy() -> Scenario {
 }
 
 #[test]
-fn capacity_follows_the_weight_and_so_does_the_baseline() {
+fn server_capacity_grows_with_weight_and_the_baseline_client_respects_weights() {
     let scenario = busy().weights([1, 5]);
     let large = scenario.run(|cluster| only(1, &cluster)).unwrap();
     let small = scenario.run(|cluster| only(0, &cluster)).unwrap();
@@ -46,7 +47,7 @@ fn capacity_follows_the_weight_and_so_does_the_baseline() {
 }
 
 #[test]
-fn capacity_follows_a_change_of_the_weight() {
+fn changing_a_servers_weight_changes_its_capacity() {
     let failed = |scenario: Scenario| scenario.run(|it| only(0, &it)).unwrap().client().failed;
 
     assert_eq!(failed(busy().reweight(Duration::ZERO, 0, 5)), 0);
@@ -70,24 +71,24 @@ fn failover_is_expected_only_if_the_healthy_weight_suffices() {
 }
 
 #[test]
-fn a_remote_server_is_farther_away() {
+fn calls_to_a_remote_server_take_longer_by_the_remote_latency() {
     let scenario = Scenario::new().servers(2).rate(5.0).remote([1]).remote_latency(millis(7));
     assert_eq!(mean_latency(&scenario, 1), mean_latency(&scenario, 0) + millis(7));
 }
 
 #[test]
-fn only_a_server_that_restarts_is_cold() {
+fn only_a_restarted_server_is_slow_during_the_warm_up_time() {
     let restart = Fault::new(FaultKind::Down, Duration::ZERO..millis(1)).on(0..1);
     let scenario = outage(2, restart).warm_up(secs(35));
 
-    // The restarted server is twice as slow on average during the first half of the 70 s, so expect
-    // a ratio of about 1.5.
+    // The scenario lasts 70 s. During the 35 s of its warm-up, the restarted server is twice as
+    // slow on average, so expect a ratio of about 1.5.
     let ratio = mean_latency(&scenario, 0).div_duration_f64(mean_latency(&scenario, 1));
     assert!((1.4..1.6).contains(&ratio), "{ratio}");
 }
 
 #[test]
-fn a_watcher_learns_each_change_when_it_happens() {
+fn cluster_watch_reports_each_server_change_when_it_happens() {
     let scenario = Scenario::new().rate(1.0).remote([1]).join(secs(1), 1).reweight(secs(2), 1, 3);
     let scenario = scenario.leave(secs(3), 0).announce_every(secs(30));
 
@@ -125,7 +126,7 @@ fn a_watcher_learns_each_change_when_it_happens() {
 }
 
 #[test]
-fn a_client_that_ignores_the_membership_fails_but_the_baseline_does_not() {
+fn a_client_that_ignores_membership_changes_fails_but_the_baseline_client_does_not() {
     let scenario = Scenario::new().rate(20.0).join(secs(5), 1).leave(secs(5), 0);
     let report = scenario.run(|cluster| only(0, &cluster)).unwrap();
 
@@ -134,7 +135,7 @@ fn a_client_that_ignores_the_membership_fails_but_the_baseline_does_not() {
 }
 
 #[test]
-fn a_client_that_starts_in_an_outage_sees_no_success_first() {
+fn a_client_that_starts_during_an_outage_fails_from_its_first_call() {
     let scenario = outage(1, all_servers(FaultKind::Down)).client_start(TROUBLE.start);
     let gives_up_at_first_failure = |cluster| breaker(cluster, secs(1000));
 
@@ -153,7 +154,7 @@ fn a_breaker_that_ignores_cancellations_violates_fail_fast() {
 }
 
 #[test]
-fn a_batch_loses_calls_to_a_rate_limit_unless_the_policy_knows_it() {
+fn a_batch_loses_calls_to_the_servers_rate_limit_unless_the_policy_has_that_limit() {
     // About 1,000 calls arrive within a second.
     let batch = Fault::new(FaultKind::Spike { factor: 1_000.0 }, Duration::ZERO..secs(1));
     let scenario = Scenario::new().rate(1.0).fault(batch).rate_limit(50, 25).deadline(secs(120));
@@ -227,7 +228,7 @@ fn a_worker_pool_does_not_count_time_in_its_backlog_as_waiting() {
 }
 
 #[test]
-fn a_worker_pool_needs_policy_batch_to_survive_an_unknown_quota() {
+fn under_an_unknown_quota_a_worker_pool_loses_no_calls_only_with_the_batch_policy() {
     let batch = Fault::new(FaultKind::Spike { factor: 1_000.0 }, Duration::ZERO..secs(1));
     let scenario = Scenario::new().rate(1.0).fault(batch).rate_limit(20, 20).worker_pool(32);
     let failed = |policy| run_layer(&scenario, &policy).client().failed;
@@ -239,7 +240,7 @@ fn a_worker_pool_needs_policy_batch_to_survive_an_unknown_quota() {
 }
 
 #[test]
-fn a_limited_resource_harms_other_callers_only_if_a_refusal_pauses_all_calls() {
+fn a_rate_limited_resource_harms_other_callers_only_with_pause_on_refusal() {
     let simulation = Simulation::new().servers(1).rate(20.0).utilization(0.3);
     let simulation = simulation.ingredient(Ingredient::LimitedResource, 1.0);
     let scenarios = (0..30).map(|seed| simulation.scenario(seed).unwrap());
@@ -261,7 +262,7 @@ fn a_limited_resource_harms_other_callers_only_if_a_refusal_pauses_all_calls() {
 }
 
 #[test]
-fn an_ingredient_is_off_by_default_and_keeps_the_faults_of_the_seed() {
+fn ingredients_are_off_by_default_and_enabling_one_keeps_the_scenarios_faults() {
     let signs = [
         (Ingredient::Weights, "weights"),
         (Ingredient::Zones, "remote"),
@@ -292,7 +293,7 @@ fn an_ingredient_is_off_by_default_and_keeps_the_faults_of_the_seed() {
 }
 
 #[test]
-fn a_heavy_neighbor_replaces_another_one_and_changes_no_other_seed() {
+fn the_heavy_neighbor_ingredient_changes_only_scenarios_with_a_noisy_neighbor() {
     let heavy = Simulation::new().ingredient(Ingredient::HeavyNeighbor, 1.0);
 
     for seed in 0..50 {
@@ -322,7 +323,7 @@ fn weights_zones_and_standbys_do_not_raise_the_utilization() {
 }
 
 #[test]
-fn a_partial_hang_lets_its_share_of_the_attempts_time_out() {
+fn a_partial_hang_makes_the_configured_fraction_of_attempts_time_out() {
     let run = |kind| outage(1, all_servers(kind)).run(one_attempt).unwrap().client();
     let partial = run(FaultKind::PartialHang { share: 0.3 });
 
@@ -332,7 +333,7 @@ fn a_partial_hang_lets_its_share_of_the_attempts_time_out() {
 }
 
 #[test]
-fn a_partial_hang_replaces_each_hang_and_changes_no_other_seed() {
+fn the_partial_hang_ingredient_makes_hangs_partial_and_leaves_other_scenarios_alone() {
     let partial = Simulation::new().ingredient(Ingredient::PartialHang, 1.0);
 
     for seed in 0..50 {

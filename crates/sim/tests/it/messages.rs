@@ -5,7 +5,7 @@ use voussoir_sim::{CallKind, FaultKind, Neighbor, Scenario, Simulation};
 use crate::common::*;
 
 #[test]
-fn a_failed_search_says_how_to_replay_its_seed() {
+fn a_failed_simulation_check_says_how_to_replay_the_failing_seed() {
     let simulation = Simulation::new().servers(1).rate(10.0).fault(FaultKind::Crash);
     let error = simulation.check(2..5, three_attempts).unwrap_err();
 
@@ -14,7 +14,7 @@ fn a_failed_search_says_how_to_replay_its_seed() {
 }
 
 #[test]
-fn a_scenario_by_hand_has_no_seed_to_replay() {
+fn the_error_of_a_handwritten_scenario_does_not_suggest_replaying_a_seed() {
     let error = outage(1, all_servers(FaultKind::Crash)).check(three_attempts).unwrap_err();
     assert!(!error.to_string().contains("replay"), "{error}");
 }
@@ -47,7 +47,7 @@ fn an_invalid_scenario_says_which_number_is_wrong() {
 }
 
 #[test]
-fn a_search_in_which_calls_time_out_without_a_fault_is_an_error() {
+fn a_service_time_above_the_timeout_is_a_configuration_error() {
     let simulation = Simulation::new().rate(1.0).service_time(secs(5)).timeout(secs(1));
     let error = simulation.check([3], |_| async |_| false).unwrap_err();
     assert_eq!(error.to_string(), "invalid service_time 5s: expected less than the timeout of 1s");

@@ -1,5 +1,5 @@
-//! The simulator still gives a verdict for a client that hangs, spins, fakes its successes, or
-//! panics.
+//! Tests that the simulator still produces a report for a client that hangs, retries in a busy
+//! loop, claims successes that it did not have, or panics.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use voussoir_sim::{Call, Cluster, FaultKind, Property, Scenario};
 use crate::common::*;
 
 #[test]
-fn a_call_without_a_timeout_violates_recovery() {
+fn a_hanging_call_without_a_timeout_violates_the_recovery_property() {
     let scenario = outage(1, all_servers(FaultKind::Hang));
     let report =
         scenario.run(|cluster| async move |call| cluster.call(call).await.is_ok()).unwrap();
@@ -20,7 +20,7 @@ fn a_call_without_a_timeout_violates_recovery() {
 }
 
 #[test]
-fn time_does_not_go_back_for_the_destructor_of_a_call_that_never_ends() {
+fn a_hung_calls_destructor_sees_the_simulated_time_that_has_elapsed() {
     static SHORTEST: Mutex<Duration> = Mutex::new(Duration::MAX);
 
     struct Stopwatch(Instant);
@@ -43,7 +43,7 @@ fn time_does_not_go_back_for_the_destructor_of_a_call_that_never_ends() {
 }
 
 #[test]
-fn endless_retries_without_a_delay_are_counted_and_end() {
+fn endless_retries_without_a_delay_are_cut_off_after_1000_attempts() {
     let scenario = outage(1, all_servers(FaultKind::Down)).rate(0.5);
     let spins = |cluster: Cluster| {
         async move |call| {
@@ -60,7 +60,7 @@ fn endless_retries_without_a_delay_are_counted_and_end() {
 }
 
 #[test]
-fn a_faked_success_counts_as_a_failure() {
+fn a_call_that_reports_success_without_a_successful_attempt_counts_as_failed() {
     let report = Scenario::new().rate(10.0).run(|_| async |_| true).unwrap();
 
     assert_eq!(report.client().failed, report.client().calls);
@@ -69,7 +69,7 @@ fn a_faked_success_counts_as_a_failure() {
 }
 
 #[test]
-fn a_panic_in_a_call_violates_recovery() {
+fn a_panic_in_a_call_violates_the_recovery_property() {
     let panics_once = |cluster: Cluster| {
         async move |call: Call| {
             assert_ne!(call.key(), 3, "this panic is part of the test");
@@ -81,7 +81,7 @@ fn a_panic_in_a_call_violates_recovery() {
 
 #[test]
 #[should_panic(expected = "no client")]
-fn a_panic_while_creating_the_client_reaches_the_test() {
+fn a_panic_while_creating_the_client_propagates_out_of_the_simulation() {
     let _ = Scenario::new().run(|cluster| {
         assert!(cluster.servers().is_empty(), "no client");
         one_attempt(cluster)
@@ -90,7 +90,7 @@ fn a_panic_while_creating_the_client_reaches_the_test() {
 
 #[test]
 #[should_panic(expected = "no changes")]
-fn a_panic_in_a_watcher_reaches_the_test() {
+fn a_panic_in_a_cluster_watch_callback_propagates_out_of_the_simulation() {
     let _ = Scenario::new().rate(1.0).join(secs(1), 1).run(|cluster| {
         cluster.watch(|_| panic!("no changes"));
         one_attempt(cluster)

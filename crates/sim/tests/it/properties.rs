@@ -36,7 +36,7 @@ fn first_that_works(cluster: Cluster) -> impl AsyncFn(Call) -> bool {
 }
 
 #[test]
-fn a_breaker_that_opens_for_a_few_errors_violates_no_harm() {
+fn a_breaker_that_opens_for_a_few_errors_violates_the_no_harm_property() {
     let scenario = outage(1, all_servers(SOME_ERRORS));
     assert_tells_apart(Property::NoHarm, &scenario, |it| breaker(it, secs(2)), one_attempt);
 }
@@ -49,13 +49,13 @@ fn a_breaker_that_stays_open_violates_recovery() {
 }
 
 #[test]
-fn a_breaker_that_a_neighbor_can_open_violates_isolation() {
+fn a_breaker_that_another_clients_errors_can_open_violates_the_isolation_property() {
     let scenario = Scenario::new().rate(20.0).neighbor(Neighbor::new(CallKind::ErrorPage, TROUBLE));
     assert_tells_apart(Property::Isolation, &scenario, |it| breaker(it, secs(1)), one_attempt);
 }
 
 #[test]
-fn only_a_fair_bulkhead_isolates_a_neighbor_that_adds_load() {
+fn isolation_from_a_client_that_overloads_the_server_needs_a_per_account_bulkhead() {
     // The neighbor alone sends three times as much work as the server can handle.
     let neighbor = Neighbor::new(CallKind::Heavy, secs(5)..secs(15)).cost(4.0).rate(150.0);
 
@@ -77,7 +77,7 @@ fn only_a_fair_bulkhead_isolates_a_neighbor_that_adds_load() {
 }
 
 #[test]
-fn one_attempt_does_not_fail_over() {
+fn a_client_without_retries_violates_the_failover_property() {
     let scenario = outage(3, first_server(FaultKind::Down));
     assert_tells_apart(Property::Failover, &scenario, round_robin, first_that_works);
 }
@@ -89,19 +89,19 @@ fn round_robin_does_not_avoid_a_broken_server() {
 }
 
 #[test]
-fn a_timeout_alone_does_not_fail_fast() {
+fn a_timeout_without_a_breaker_violates_the_fail_fast_property() {
     let scenario = outage(1, all_servers(FaultKind::Hang));
     assert_tells_apart(Property::FailFast, &scenario, one_attempt, |it| breaker(it, secs(5)));
 }
 
 #[test]
-fn retries_without_a_budget_violate_amplification() {
+fn retries_without_a_budget_violate_the_amplification_property() {
     let scenario = outage(1, all_servers(FaultKind::Crash));
     assert_tells_apart(Property::Amplification, &scenario, three_attempts, one_attempt);
 }
 
 #[test]
-fn a_write_may_only_be_retried_after_a_refusal() {
+fn retrying_a_post_violates_at_most_once_unless_the_server_refused_the_call() {
     let scenario = outage(3, first_server(FaultKind::Crash))
         .fault(Fault::new(FaultKind::Down, TROUBLE).on(1..2))
         .calls([CallKind::Post]);
@@ -117,15 +117,16 @@ fn a_write_may_only_be_retried_after_a_refusal() {
 }
 
 #[test]
-fn an_allowed_property_is_not_checked() {
+fn scenario_allow_turns_off_the_check_of_a_property() {
     let scenario = outage(1, all_servers(FaultKind::Crash));
     assert!(scenario.check(three_attempts).is_err());
     scenario.allow(Property::Amplification).check(three_attempts).unwrap();
 }
 
 #[test]
-fn failures_just_after_a_total_outage_get_a_grace_period() {
-    // The breaker opens at 5 s, and its first probe comes 4 s after the end of the fault.
+fn the_no_harm_property_tolerates_failures_just_after_a_total_outage() {
+    // The breaker opens at 5 s and stays open for 14 s, so its first probe comes 4 s after the
+    // fault ends.
     let fault = Fault::new(FaultKind::Down, secs(5)..secs(15));
     let report = outage(1, fault).rate(100.0).run(|cluster| breaker(cluster, secs(14))).unwrap();
 
@@ -135,7 +136,7 @@ fn failures_just_after_a_total_outage_get_a_grace_period() {
 }
 
 #[test]
-fn failover_is_not_expected_if_no_retry_could_help() {
+fn the_failover_property_is_not_checked_if_no_retry_could_help() {
     let applies = |scenario: Scenario| {
         check_of(&scenario.run(round_robin).unwrap(), Property::Failover).is_some()
     };
@@ -148,7 +149,7 @@ fn failover_is_not_expected_if_no_retry_could_help() {
 }
 
 #[test]
-fn overloading_the_last_server_is_excused_as_a_cascade() {
+fn a_failover_that_overloads_the_last_server_is_excused_from_the_no_harm_property() {
     let fails_over = |cluster: Cluster| {
         async move |call| {
             let result = tokio::time::timeout(cluster.timeout(), cluster.call(call)).await;
@@ -169,18 +170,18 @@ fn overloading_the_last_server_is_excused_as_a_cascade() {
 }
 
 #[test]
-fn a_queue_of_canceled_calls_is_excused_as_a_backlog() {
+fn slow_recovery_from_a_backlog_of_canceled_calls_is_excused_unless_the_client_retries() {
     let scenario = outage(1, all_servers(FaultKind::Pause)).workers(2).finish_canceled(true);
     let excuse = |report| check_of(&report, Property::Recovery).unwrap().excuse;
 
     assert_eq!(excuse(scenario.run(one_attempt).unwrap()), Some(Excuse::Backlog));
-    // With retries, the queue grows longer than the baseline's, so the backlog is no longer an
-    // excuse.
+    // With retries, the queue grows longer than in the simulator's baseline run, so the slow
+    // recovery now counts as the client's fault.
     assert_violates(&scenario.run(three_attempts).unwrap(), Property::Recovery);
 }
 
 #[test]
-fn failover_and_avoidance_do_not_apply_to_a_client_with_one_address() {
+fn failover_and_avoidance_are_not_checked_for_a_client_that_does_not_choose_servers() {
     let report = outage(3, first_server(FaultKind::Crash)).run(|cluster| {
         assert!(format!("{cluster:?}").contains("servers"), "printing them is no choice");
         one_attempt(cluster)
@@ -203,7 +204,7 @@ fn only_a_client_that_chooses_servers_reaches_a_standby() {
 }
 
 #[test]
-fn fail_fast_and_avoidance_do_not_apply_to_a_very_short_fault() {
+fn the_fail_fast_and_avoidance_properties_are_not_checked_for_a_very_short_fault() {
     let hang = Fault::new(FaultKind::Hang, secs(5)..secs(6));
     for (fault, property) in
         [(hang.clone(), Property::FailFast), (hang.on(0..1), Property::Avoidance)]

@@ -40,7 +40,7 @@ fn shrinking_removes_what_the_violation_does_not_need() {
 }
 
 #[test]
-fn shrinking_keeps_the_stated_facts() {
+fn shrinking_keeps_the_options_that_the_user_has_set_explicitly() {
     let simulation =
         crashes().calls([CallKind::Upload]).utilization(0.5).ingredient(Ingredient::Grpc, 1.0);
     let scenario = violation(&simulation).scenario().to_string();
@@ -60,12 +60,12 @@ fn shrinking_keeps_the_stated_facts() {
 }
 
 #[test]
-fn a_search_without_a_violation_passes() {
+fn check_returns_ok_if_no_seed_violates_a_property() {
     crashes().check(0..2, one_attempt).unwrap();
 }
 
 #[test]
-fn unwrap_shows_the_report() {
+fn the_debug_output_of_a_violation_error_shows_the_report() {
     let report = outage(1, all_servers(FaultKind::Crash)).run(three_attempts).unwrap();
     let text = format!("{:?}", CheckError::Violation(Box::new(report)));
 

@@ -1,5 +1,5 @@
-//! A summary shows what a client gains and what was tested, and a comparison shows the same for two
-//! clients.
+//! Tests the simulation's results. A summary shows how a client does against the baseline, and what
+//! was tested. A comparison shows the same for two clients.
 
 use std::time::Duration;
 
@@ -48,7 +48,7 @@ fn a_success_after_the_deadline_counts_as_a_failure() {
 }
 
 #[test]
-fn a_summary_adds_up_its_scenarios() {
+fn a_summary_adds_up_the_reports_of_several_scenarios() {
     let reports = [FaultKind::Hang, FaultKind::Down]
         .map(|kind| outage(1, all_servers(kind)).seed(7).run(one_attempt).unwrap());
     let [hang, down] = [reports[0].client(), reports[1].client()];
@@ -66,7 +66,7 @@ fn a_summary_adds_up_its_scenarios() {
 }
 
 #[test]
-fn a_bare_timeout_equals_the_baseline_with_any_number_of_servers() {
+fn a_client_with_only_a_timeout_equals_the_baseline_with_any_number_of_servers() {
     let summary =
         Simulation::new().utilization(0.9).all_ingredients().run(0..4, one_attempt).unwrap();
     assert_eq!(summary.client(), summary.baseline());

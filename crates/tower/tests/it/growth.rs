@@ -74,7 +74,7 @@ fn assert_linear(read: impl Fn(&HeaderMap)) {
     let is_linear = |pair| {
         let (short, long) = (headers(pair, 1), headers(pair, SCALE));
         // Try up to five times. An interrupt can spoil one measurement, but quadratic code fails
-        // all of them.
+        // all five.
         (0..5).any(|_| {
             let in_parts = cpu_time(|| (0..SCALE).for_each(|_| read(&short)));
             cpu_time(|| read(&long)) <= in_parts.mul_f64(MAX_RATIO)
@@ -95,7 +95,7 @@ fn classifying_a_response_takes_linear_time() {
 }
 
 #[test]
-fn finding_a_client_takes_linear_time() {
+fn finding_the_client_address_takes_time_linear_in_the_header_size() {
     for name in ["forwarded", "x-forwarded-for"] {
         let trusted = TrustedProxies::networks(["10.0.0.0/8".parse().unwrap()]);
         let source = ClientSource::new(trusted).header(HeaderName::from_static(name));
@@ -106,7 +106,7 @@ fn finding_a_client_takes_linear_time() {
 }
 
 #[test]
-fn a_miss_and_a_hit_take_linear_time() {
+fn a_cache_miss_and_a_cache_hit_take_time_linear_in_the_header_size() {
     let echo = service_fn(|request: Request<String>| async move {
         let mut response = Response::new(String::new());
         *response.headers_mut() = request.into_parts().0.headers;

@@ -33,7 +33,7 @@ use crate::support::serve;
 const PERMITS: u32 = 50;
 const LIMIT: u32 = 10_000;
 
-/// A service with all layers.
+/// A test service with all server layers applied.
 struct Service {
     app: Router,
     bulkhead: Bulkhead,
@@ -137,7 +137,7 @@ async fn upgraded_connections_work_and_hold_no_permit() {
 }
 
 #[tokio::test]
-async fn each_header_is_written_once() {
+async fn no_response_header_other_than_vary_appears_twice() {
     let service = Service::new();
     let address = serve(service.app.clone()).await;
     let requests = [
@@ -160,7 +160,8 @@ async fn each_header_is_written_once() {
             names.sort_unstable();
             names.dedup();
             assert_eq!(names.len(), count, "{request}{response}");
-            // `OPTIONS` gets no rate limit header, because the outer CORS layer answers it itself.
+            // `OPTIONS` gets no rate limit header, because the CORS layer answers the request
+            // before the rate limiter sees it.
             assert_eq!(names.contains(&"ratelimit"), !request.starts_with("OPTIONS"), "{response}");
         }
     }
@@ -218,7 +219,7 @@ async fn clients_that_disconnect_at_any_time_leak_no_permit() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn http2_streams_are_counted_once_and_can_be_reset() {
+async fn the_rate_limiter_counts_each_http2_stream_once_and_reset_streams_leak_no_permit() {
     let service = Service::new();
     let address = serve(service.app.clone()).await;
     let client = Client::builder(TokioExecutor::new()).http2_only(true).build_http::<Body>();
@@ -231,8 +232,8 @@ async fn http2_streams_are_counted_once_and_can_be_reset() {
     let slow = join_all((0..300).map(|_| send("/slow"))).await;
     assert!(slow.iter().all(|length| *length == 4));
 
-    // Fill the cache first. Requests for a new URL are not collapsed, so they could all reach the
-    // handler otherwise.
+    // Fill the cache first. The cache layer does not merge concurrent requests for a URL that it
+    // has not seen yet, so all 300 could otherwise reach the handler.
     send("/prices").await;
     let prices = join_all((0..300).map(|_| send("/prices"))).await;
     assert!(prices.iter().all(|length| *length == 1_008));

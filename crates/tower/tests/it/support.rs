@@ -43,7 +43,7 @@ pub(crate) fn limit_all(
     voussoir_tower::RateLimitLayer::by_key(limiter, |_| Some("all".into()))
 }
 
-/// Returns a gRPC call without a message.
+/// Returns a gRPC request with an empty body.
 pub(crate) fn grpc(content_type: &str) -> Request<Body> {
     Request::post("/")
         .version(http::Version::HTTP_2)

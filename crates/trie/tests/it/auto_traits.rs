@@ -10,7 +10,7 @@ fn is_shared_value<T: Send + Sync>(_: T) {}
 fn is_copied<T: Copy>() {}
 
 #[test]
-fn everything_can_be_shared_between_threads() {
+fn indexes_suggesters_results_and_errors_can_be_shared_between_threads() {
     is_shared::<Index>();
     is_shared::<Index<&'static [u8]>>();
     is_shared::<IndexBuilder>();
@@ -28,7 +28,7 @@ fn everything_can_be_shared_between_threads() {
 }
 
 #[test]
-fn options_and_hits_are_copied() {
+fn option_types_and_hits_implement_copy() {
     is_copied::<Fuzzy>();
     is_copied::<Fold>();
     is_copied::<Duplicates>();
@@ -37,6 +37,6 @@ fn options_and_hits_are_copied() {
 }
 
 #[test]
-fn readers_are_small() {
+fn a_suggester_reader_takes_at_most_16_bytes() {
     assert!(size_of::<SuggesterReader>() <= 16, "{}", size_of::<SuggesterReader>());
 }

@@ -1,4 +1,5 @@
-//! The work for the first hits does not grow with the index, even if all weights are equal.
+//! Checks that the work to find the first hits does not grow with the size of the index, even if
+//! all weights are equal.
 
 use std::time::{Duration, Instant};
 
@@ -15,7 +16,7 @@ fn products(count: u64, weights: u64) -> SuggesterReader {
 }
 
 #[test]
-fn a_hundred_times_the_strings_take_less_than_ten_times_as_long() {
+fn queries_on_a_100_times_larger_index_take_less_than_10_times_as_long() {
     const RECENT: &[(&str, u32)] = &[("product 299", 500), ("something else", 500)];
     let queries: [fn(&SuggesterReader) -> usize; 5] = [
         |reader| reader.complete("").take(30).count(),

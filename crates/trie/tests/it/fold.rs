@@ -1,5 +1,5 @@
-//! Folding agrees with the Unicode data, has properties such as idempotence, and finds what users
-//! of each script type.
+//! Checks that folding (which removes differences such as case and accents) agrees with the Unicode
+//! data, has properties such as idempotence, and lets searches work in different writing systems.
 
 use std::collections::HashMap;
 use std::fs;
@@ -16,8 +16,8 @@ use voussoir_trie::{Fold, Index};
 use crate::brute::{cases, fold, fold_of, is_long, skip};
 use crate::scripts::readers;
 
-/// All characters that folding changes, and all combining marks. The long run tests every code
-/// point instead.
+/// The characters that folding changes (except Korean syllables), and all combining marks. With
+/// `VOUSSOIR_LONG`, the idempotence test uses every code point instead.
 static CHARACTERS: LazyLock<Vec<char>> = LazyLock::new(|| {
     let categories = CodePointMapData::<GeneralCategory>::new();
     let is_of_interest = |&c: &char| {
@@ -47,7 +47,7 @@ fn decode(codes: &str) -> String {
 }
 
 #[test]
-fn case_is_the_full_case_folding_of_unicode() {
+fn the_case_option_implements_unicode_full_case_folding() {
     let (Some(foldings), Some(characters)) =
         (unicode_file("CaseFolding.txt"), unicode_file("UnicodeData.txt"))
     else {
@@ -80,7 +80,7 @@ fn case_is_the_full_case_folding_of_unicode() {
 /// The standard library and ICU have newer Unicode data than Debian's files, so they cover more
 /// characters.
 #[test]
-fn case_agrees_with_the_standard_library_and_icu() {
+fn case_folding_agrees_with_the_standard_library_and_icu() {
     let changes = CodePointSetData::new::<ChangesWhenCasefolded>();
     for c in changes.iter_ranges().flatten().filter_map(char::from_u32) {
         let lower: String = c.to_lowercase().collect();
@@ -110,8 +110,8 @@ fn all_default_ignorable_characters_are_ignored() {
     }
 }
 
-/// If the versions differed, a newly added mark could count as part of a letter for folding, but
-/// not for highlighting. If this test fails, update both Unicode crates.
+/// If the two Unicode crates used different versions, a newly added combining mark could count as
+/// part of a letter for folding, but not for highlighting. If this test fails, update both crates.
 #[test]
 fn normalization_and_segmentation_know_the_same_version_of_unicode() {
     let (normalization, ..) = unicode_normalization::UNICODE_VERSION;
@@ -163,7 +163,7 @@ proptest! {
     }
 
     #[test]
-    fn ascii_is_folded_alike_in_any_string(text in "[\\x00-\\x7f]{0,20}", fold in fold()) {
+    fn ascii_text_folds_the_same_with_or_without_a_non_ascii_suffix(text in "[\\x00-\\x7f]{0,20}", fold in fold()) {
         prop_assert_eq!(fold.fold(&format!("{text}日")), fold.fold(&text) + "日");
     }
 
@@ -195,7 +195,8 @@ proptest! {
     }
 }
 
-/// Groups of spellings in which a search for any one must find all the others.
+/// Groups of spellings of the same text. A search for any spelling must find all the others in its
+/// group.
 const SAME: &[&[&str]] = &[
     &["Straße", "STRASSE", "STRAẞE"],
     &["Tromsø Łódź Đà Nẵng", "tromso lodz da nang"],
@@ -248,7 +249,7 @@ fn spellings_of_a_word_find_each_other_after_each_keystroke() {
 }
 
 #[test]
-fn different_words_stay_different() {
+fn different_words_stay_different_after_folding() {
     let pairs = [
         ("мой", "мои"),
         ("काम", "कम"),
@@ -268,7 +269,7 @@ fn different_words_stay_different() {
 }
 
 #[test]
-fn each_option_ignores_only_its_own_difference() {
+fn each_fold_option_ignores_only_its_own_kind_of_spelling_difference() {
     let pairs = [("É", "é"), ("ø", "o"), ("Ａ", "A"), ("カ", "か"), ("’", "'"), ("a\u{ad}", "a")];
     for options in 0..64 {
         let fold = fold_of(options);

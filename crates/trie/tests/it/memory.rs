@@ -12,7 +12,7 @@ fn assert_near(reported: usize, counted: i64) {
 }
 
 #[test]
-fn an_index_reports_its_memory() {
+fn the_memory_bytes_of_an_index_is_close_to_the_allocated_memory() {
     let strings = many(50_000);
     let mut index = None;
     let counted = measure(|| index = Some(Index::build(strings.clone()).unwrap()));
@@ -20,7 +20,7 @@ fn an_index_reports_its_memory() {
 }
 
 #[test]
-fn a_suggester_reports_the_memory_of_its_changes() {
+fn a_suggesters_memory_bytes_includes_upserts_and_removals() {
     for count in [10, 1_000, 30_000] {
         let strings = many(count);
         let suggest = Suggester::new(Index::builder().build().unwrap());
@@ -40,7 +40,7 @@ fn a_suggester_reports_the_memory_of_its_changes() {
 }
 
 #[test]
-fn a_suggester_reports_its_memory() {
+fn a_suggesters_memory_bytes_is_close_to_the_allocated_memory() {
     let strings = many(20_000);
     let mut kept = None;
     let counted = measure(|| {
@@ -55,7 +55,7 @@ fn a_suggester_reports_its_memory() {
 }
 
 #[test]
-fn only_a_checkpoint_keeps_changes_and_only_one_per_string() {
+fn removals_use_memory_only_during_a_checkpoint_and_only_once_per_string() {
     let strings = many(5_000);
     let suggest = Suggester::new(Index::build([("a", 1)]).unwrap());
     let remove_all = || strings.iter().for_each(|(text, _)| drop(suggest.remove(text)));

@@ -59,7 +59,7 @@ proptest! {
     #![proptest_config(cases(60, 3_000))]
 
     #[test]
-    fn old_and_new_readers_equal_maps(runs in runs(), long in any::<bool>()) {
+    fn each_reader_matches_a_btreemap_snapshot_taken_at_the_same_time(runs in runs(), long in any::<bool>()) {
         let suggest = Suggester::new(Index::builder().build().unwrap());
         let mut map = Map::new();
         let mut readers = Vec::new();

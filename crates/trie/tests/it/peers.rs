@@ -20,8 +20,8 @@ const PROGRAMS: [(&str, [&str; 3]); 2] = [
     ("IcuFolding.java", ["lucene3-core", "lucene3-icu", "com.ibm.icu-4.4"]),
 ];
 
-/// Each Lucene or ICU folding, with the number of characters for which it disagrees with
-/// `Fold::ALL`.
+/// The name of each Lucene or ICU filter, and the number of characters that it folds differently
+/// from `Fold::ALL`.
 const DIFFERENCES: [(&str, usize); 9] = [
     ("ASCIIFoldingFilter", 38),
     ("ArabicNormalizationFilter", 0),
@@ -34,8 +34,8 @@ const DIFFERENCES: [(&str, usize); 9] = [
     ("PersianNormalizationFilter", 0),
 ];
 
-/// Returns the characters that each folding changes, with their results, or `None` if a library is
-/// missing.
+/// Runs the Lucene and ICU filters. Returns, for each filter, the characters that it changes and
+/// what it turns them into. Returns `None` if a Java library is missing.
 fn run_peers() -> Option<BTreeMap<String, Vec<(char, String)>>> {
     let mut peers = BTreeMap::<_, Vec<_>>::new();
     for (program, libraries) in PROGRAMS {
@@ -60,7 +60,7 @@ fn run_peers() -> Option<BTreeMap<String, Vec<(char, String)>>> {
 }
 
 #[test]
-fn characters_that_lucene_and_icu_treat_as_equal_get_the_same_key() {
+fn folding_agrees_with_lucene_and_icu_except_for_the_documented_differences() {
     if !is_long() {
         let reason = "the comparison with Lucene and ICU needs VOUSSOIR_LONG=1";
         return test_support::report_skipped_test(reason);

@@ -1,9 +1,10 @@
-//! Words of all scripts stay whole, and Korean completes after each keystroke.
+//! Tests that words in all writing systems are not split, and that Korean text is completed after
+//! each keystroke.
 
 use voussoir_trie::{Fold, Index, Suggester, SuggesterReader};
 
-/// Returns two readers that contain `text`. The first has it in its index, and the second has it as
-/// a change.
+/// Returns two readers that contain `text`. In the first, `text` is part of the built index. In the
+/// second, it was added afterward with `upsert`.
 pub(crate) fn readers(fold: Fold, text: &str) -> [SuggesterReader; 2] {
     let mut builder = Index::builder().fold(fold).terms(true);
     let changed = Suggester::new(builder.clone().build().unwrap());
@@ -13,9 +14,9 @@ pub(crate) fn readers(fold: Fold, text: &str) -> [SuggesterReader; 2] {
 }
 
 #[test]
-fn marks_and_joiners_continue_a_word() {
-    // Each word is split into two parts right after a mark or a joiner, which must not count as a
-    // word boundary.
+fn combining_marks_and_joiners_do_not_end_a_word() {
+    // Each pair is one word, split right after a combining mark or a joiner. That position must not
+    // count as a word boundary.
     let words = [
         ("हिन्", "दी"),
         ("বন্", "ধু"),
@@ -43,14 +44,14 @@ fn marks_and_joiners_continue_a_word() {
 }
 
 #[test]
-fn the_mark_of_an_emoji_is_not_part_of_the_next_word() {
+fn an_emojis_variation_selector_is_not_part_of_the_next_word() {
     for reader in readers(Fold::NONE, "\u{2764}\u{fe0f}paris") {
         assert_eq!(reader.search("par").count(), 1);
     }
 }
 
 #[test]
-fn korean_completes_after_each_keystroke() {
+fn a_korean_word_is_suggested_after_each_keystroke() {
     let typed = [
         "ㅎ 하 한 한ㄱ 한그 한글",
         "ㄱ 고 과 괒 과자",
@@ -74,7 +75,7 @@ fn korean_completes_after_each_keystroke() {
 }
 
 #[test]
-fn korean_syllables_keep_different_keys_that_do_not_depend_on_the_fold() {
+fn each_korean_syllable_has_a_unique_key_with_case_folding_and_with_full_folding() {
     let mut keys = std::collections::HashSet::new();
     for text in ('가'..='힣').chain('ㄱ'..='ㅣ').map(String::from) {
         let key = Fold::ALL.fold(&text);
@@ -84,14 +85,14 @@ fn korean_syllables_keep_different_keys_that_do_not_depend_on_the_fold() {
 }
 
 #[test]
-fn other_scripts_stay_composed() {
+fn with_case_folding_a_base_letter_does_not_match_a_composed_latin_or_kana_letter() {
     for (text, query) in [("ą", "a"), ("が", "か")] {
         assert_eq!(readers(Fold::CASE, text)[0].complete(query).count(), 0);
     }
 }
 
 #[test]
-fn a_search_without_words_finds_nothing_unless_it_is_blank() {
+fn a_query_of_only_symbols_finds_nothing_but_a_blank_query_matches() {
     let text = "🍕 for 5 € @ home™";
     for reader in [Fold::NONE, Fold::ALL].into_iter().flat_map(|fold| readers(fold, text)) {
         let signs = ["€", "???", "🍕", " @ ", "™", "\u{301}", "\u{200b}"].map(|query| (query, 0));

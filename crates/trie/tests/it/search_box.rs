@@ -60,8 +60,8 @@ fn tables<'a>(names: &'a [String], random: &mut Rng) -> [Vec<Row<'a>>; 2] {
     })
 }
 
-/// Returns the words, other than a name's first, that have five or more letters and occur in at
-/// most five names. Each comes with the id of its row.
+/// Returns the rare words in the names, each with the id of its row. A word qualifies if it has
+/// five or more letters, occurs in at most five names, and is not the first word of its name.
 fn rare_later_words<'a>(table: &[Row<'a>]) -> Vec<(u64, &'a str)> {
     let mut ids_by_word = HashMap::<_, HashSet<_>>::new();
     let mut later_words = Vec::new();
@@ -77,7 +77,8 @@ fn rare_later_words<'a>(table: &[Row<'a>]) -> Vec<(u64, &'a str)> {
     later_words
 }
 
-/// Inserts, deletes, replaces, or swaps a letter after the first.
+/// Makes one typo in `word` by inserting, deleting, replacing, or swapping letters. The first
+/// letter never changes.
 fn misspell(word: &str, random: &mut Rng) -> String {
     let original: Vec<_> = word.chars().collect();
     let mut letters = original.clone();
@@ -96,14 +97,14 @@ fn misspell(word: &str, random: &mut Rng) -> String {
     letters.into_iter().collect()
 }
 
-/// Returns the share of the queries whose row is among the suggestions.
+/// Returns the fraction of `queries` for which `suggest` returns the expected row id.
 fn share_found(queries: &[(u64, String)], suggest: impl Fn(&str) -> Vec<u64>) -> f64 {
     let found = queries.iter().filter(|(id, typed)| suggest(typed).contains(id));
     found.count() as f64 / queries.len() as f64
 }
 
 #[test]
-fn a_later_word_with_a_typo_finds_its_name() {
+fn a_name_is_found_by_a_misspelling_of_one_of_its_later_words() {
     let seed = test_support::seed();
     let mut random = Rng::with_seed(seed);
 
@@ -127,7 +128,7 @@ fn a_later_word_with_a_typo_finds_its_name() {
 }
 
 #[test]
-fn a_shortened_first_word_and_a_later_word_find_their_name() {
+fn a_name_is_found_by_a_prefix_of_its_first_word_plus_a_later_word() {
     let seed = test_support::seed();
     let mut random = Rng::with_seed(seed);
 
@@ -150,7 +151,7 @@ fn a_shortened_first_word_and_a_later_word_find_their_name() {
 }
 
 #[test]
-fn the_exact_name_of_each_region_comes_first() {
+fn searching_for_any_iso_regions_exact_name_ranks_that_name_first() {
     let Some(names) = names_in("3166-2") else { return };
     let seed = test_support::seed();
     let [_, uneven] = tables(&names, &mut Rng::with_seed(seed));
@@ -173,7 +174,7 @@ fn an_exact_name_comes_first_even_if_typed_without_capitals_and_accents() {
 }
 
 #[test]
-fn an_exact_name_comes_first_however_odd_it_is() {
+fn an_exact_match_ranks_first_even_for_names_with_invisible_or_unusual_characters() {
     let indented = format!("{}a b", " ".repeat(600));
     let names = ["a", "a\0", "a\0\0", "™", "\u{200b}", "", &indented];
     let table: Vec<_> = (0..).zip(names).map(|(id, name)| (id, name, id)).collect();
@@ -202,14 +203,14 @@ fn rows_with_the_same_name_keep_their_own_weights() {
 }
 
 #[test]
-fn a_shortened_word_matches_even_if_another_row_has_it_whole() {
+fn a_query_word_matches_as_a_prefix_even_if_it_is_a_whole_word_in_another_row() {
     let suggest = top_ten(&[(1, "Matthew Stone", 1), (2, "Matt Miller", 9)]);
 
     assert_eq!(suggest("matt stone"), [1]);
 }
 
 #[test]
-fn closer_matches_come_first_as_documented() {
+fn closer_matches_rank_first_regardless_of_weight() {
     let names = [
         "new york",
         "New York",
@@ -226,7 +227,7 @@ fn closer_matches_come_first_as_documented() {
 }
 
 #[test]
-fn an_extra_word_is_not_ignored() {
+fn a_query_with_a_word_that_the_name_lacks_does_not_match() {
     let suggest = top_ten(&[(1, "New York", 1), (2, "a b c d e f g h i", 1)]);
 
     assert!(suggest("new york hotels").is_empty());
@@ -235,19 +236,19 @@ fn an_extra_word_is_not_ignored() {
 }
 
 #[test]
-fn only_the_first_words_of_a_name_can_be_joined() {
+fn a_query_can_omit_the_separator_only_between_the_first_words_of_a_name() {
     let suggest = top_ten(&[(1, "Wi-Fi router", 1), (2, "Fast Wi-Fi router", 1)]);
 
     assert_eq!(suggest("wifi"), [1]);
 }
 
 #[test]
-fn a_word_with_all_typed_characters_comes_first() {
+fn among_typo_matches_a_word_that_contains_all_typed_characters_comes_first() {
     assert_eq!(top_ten(&[(1, "tang", 9), (2, "thing", 1)])("thng"), [2, 1]);
 }
 
 #[test]
-fn a_word_that_is_too_long_for_typos_matches_exactly() {
+fn a_very_long_query_word_matches_only_without_typos() {
     let hash = "0123456789abcdef".repeat(4);
     let search_box = SearchBox::build([(1, format!("sha {hash}0"), 1)]).unwrap();
 
@@ -256,7 +257,7 @@ fn a_word_that_is_too_long_for_typos_matches_exactly() {
 }
 
 #[test]
-fn a_rare_word_follows_heavier_ones_only_while_they_are_equally_close() {
+fn a_low_weight_row_ranks_below_heavier_rows_only_if_they_match_equally_well() {
     let mut table: Vec<_> = (1..=20).map(|id| (id, "Station North", 9)).collect();
     table.push((0, "Rio Grande do Norte", 1));
     let search_box = SearchBox::build(table).unwrap();
@@ -267,7 +268,7 @@ fn a_rare_word_follows_heavier_ones_only_while_they_are_equally_close() {
 }
 
 #[test]
-fn a_short_word_can_be_a_typo_but_the_middle_of_a_word_does_not_match() {
+fn a_one_letter_word_can_match_as_a_typo_but_the_middle_of_a_word_does_not_match() {
     let suggest = top_ten(&[(1, "Vitamin C", 1), (2, "MacBook", 1), (3, "アメリカ合衆国", 1)]);
 
     assert_eq!(suggest("vitamin d"), [1]);
@@ -285,7 +286,7 @@ fn a_clone_does_not_copy_the_rows() {
 }
 
 #[test]
-fn an_id_is_neither_shown_nor_matched() {
+fn a_row_id_is_neither_displayed_nor_searchable() {
     let search_box = SearchBox::build([(12_345, " Zü\0rich ", 7)]).unwrap();
     let hit = search_box.suggest("zur").next().unwrap();
 
@@ -294,7 +295,7 @@ fn an_id_is_neither_shown_nor_matched() {
 }
 
 #[test]
-fn spans_cover_what_was_typed_correctly() {
+fn highlight_spans_cover_the_correctly_typed_parts_of_a_name() {
     let name = "São Paulo Guarulhos";
     let search_box = SearchBox::build([(1, name, 1)]).unwrap();
     let marked = |typed| {
@@ -309,7 +310,7 @@ fn spans_cover_what_was_typed_correctly() {
 }
 
 #[test]
-fn a_long_name_is_cut_and_can_still_be_found() {
+fn a_long_name_is_truncated_and_can_still_be_found() {
     assert!(Fold::ALL.fold(&"\u{fdfa}".repeat(125)).len() > MAX_LEN);
 
     for name in ["\u{fdfa}".repeat(125), "\u{fdfa}".repeat(9_000), "한 a".repeat(100_000)] {
@@ -322,7 +323,7 @@ fn a_long_name_is_cut_and_can_still_be_found() {
 }
 
 #[test]
-fn a_typed_word_can_match_any_number_of_words_with_its_prefix() {
+fn a_prefix_shared_by_100_000_words_still_finds_the_highest_weighted_row() {
     let rows = (0..100_000).map(|id| (id, format!("chair item{id:07}"), id));
     let search_box = SearchBox::build(rows).unwrap();
 
@@ -377,8 +378,8 @@ fn the_work_limit_counts_the_completions_of_a_typed_word() {
 
 #[test]
 fn the_work_limit_counts_the_descent_to_words_deep_in_the_trie() {
-    // In each group of 100 words, the longest word is the heaviest, and the others branch off along
-    // its path. So the search has to descend far for each group's best hit.
+    // In each group of 100 words, the longest word has the highest weight, and the others branch
+    // off its path in the trie. So the search has to descend far for each group's best hit.
     let row = |id: u64| {
         let depth = id % 100;
         (id, format!("x a{}{}b", id / 100, "a".repeat(depth as usize)), depth)
@@ -423,7 +424,7 @@ fn the_work_limit_counts_names_that_almost_begin_with_the_query() {
 }
 
 #[test]
-fn a_query_that_gives_up_returns_what_it_has_found() {
+fn a_query_that_hits_the_work_limit_returns_what_it_has_found() {
     // One row contains the whole word `c`, so any row that the query has not read yet could be a
     // closer match. The query therefore keeps reading until it hits its work limit.
     let name = |id| if id == 0 { "c" } else { "0 1 2 3 4 5 6 7 8 9 red chair" };
@@ -453,8 +454,8 @@ fn word_cost(typed: &str, is_last: bool, word: &str, edits: usize) -> Option<(us
     (1..=word.len()).filter_map(cost_of_beginning).min()
 }
 
-/// Matches each word of the folded `query` with its best word in `key`, and returns the sums of
-/// their typos and penalties.
+/// Matches each word of `query`, which must be normalized with `Fold`, to the closest word in
+/// `key`. Returns the total number of typos and the total penalty.
 fn words_cost(query: &str, key: &str, edits: usize) -> Option<(usize, usize)> {
     let (finished, last) = query.rsplit_once(' ').unwrap_or(("", query));
     let mut typed: HashSet<_> = words(finished).map(|word| (word, false)).collect();
@@ -466,8 +467,8 @@ fn words_cost(query: &str, key: &str, edits: usize) -> Option<(usize, usize)> {
     })
 }
 
-/// Returns how closely `query` matches `name`, as the search phase that finds it, the number of
-/// typos, and a penalty that breaks ties.
+/// Returns how closely `query` matches `name`, or `None` if it does not match. The tuple contains
+/// the search phase that finds the name, the number of typos, and a penalty that breaks ties.
 fn closeness(query: &str, name: &str) -> Option<(usize, usize, usize)> {
     let key = Fold::ALL.fold(name);
     let folded = Fold::ALL.fold(query.trim_start());

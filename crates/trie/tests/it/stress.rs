@@ -123,7 +123,7 @@ fn increases_and_updates_of_many_threads_add_up() {
 }
 
 #[test]
-fn an_update_holds_no_lock_and_runs_again_after_another_change() {
+fn the_update_closure_runs_without_a_lock_and_reruns_after_a_conflicting_change() {
     let suggest = Suggester::new(Index::build([("a", 1)]).unwrap());
     let mut seen = Vec::new();
 

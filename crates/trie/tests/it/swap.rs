@@ -1,4 +1,4 @@
-//! Replacing the index loses no change.
+//! Tests that no change is lost when a suggester's index is replaced.
 
 use std::borrow::Cow;
 
@@ -19,7 +19,7 @@ fn one_with_terms(text: &str) -> Index {
 }
 
 #[test]
-fn an_index_that_folds_differently_is_rejected() {
+fn swap_rejects_an_index_with_different_fold_options() {
     let suggest = Suggester::new(one("a"));
     let other = Index::builder().fold(Fold::ALL).build().unwrap();
     let refused = Err(SwapError::FoldMismatch { expected: Fold::NONE, found: Fold::ALL });
@@ -28,7 +28,7 @@ fn an_index_that_folds_differently_is_rejected() {
 }
 
 #[test]
-fn an_index_that_would_end_word_search_is_rejected() {
+fn swap_rejects_an_index_without_the_terms_that_word_search_needs() {
     let suggest = Suggester::new(one_with_terms("desk lamp"));
 
     let swapped = suggest.swap(one("floor lamp"), suggest.checkpoint());
@@ -38,7 +38,7 @@ fn an_index_that_would_end_word_search_is_rejected() {
 }
 
 #[test]
-fn a_rejected_index_does_not_make_a_compaction_stale() {
+fn a_compacted_index_can_still_be_swapped_in_after_another_swap_was_rejected() {
     let suggest = Suggester::new(one_with_terms("a"));
     let (compacted, checkpoint) = suggest.compact().unwrap();
     suggest.swap(one("z"), suggest.checkpoint()).unwrap_err();
@@ -47,7 +47,7 @@ fn a_rejected_index_does_not_make_a_compaction_stale() {
 }
 
 #[test]
-fn terms_survive_when_an_empty_index_is_compacted_saved_and_opened() {
+fn word_search_still_works_after_an_empty_index_is_compacted_saved_and_opened() {
     let suggest = Suggester::new(one_with_terms("a"));
     suggest.remove("a").unwrap();
 
@@ -119,7 +119,7 @@ fn the_checkpoint_of_another_suggester_is_rejected() {
 }
 
 #[test]
-fn changes_apply_to_strings_that_only_the_new_index_has() {
+fn changes_made_during_a_build_apply_to_strings_that_only_the_new_index_has() {
     let suggest = Suggester::new(one("a"));
     let checkpoint = suggest.checkpoint();
     let mut tonight = Index::builder();
@@ -152,7 +152,7 @@ fn an_index_of_borrowed_bytes_can_be_compacted() {
 }
 
 #[test]
-fn readers_do_not_see_later_swaps() {
+fn a_reader_keeps_its_snapshot_when_a_new_index_is_swapped_in() {
     let suggest = Suggester::new(one("0"));
     let mut held = Vec::new();
 

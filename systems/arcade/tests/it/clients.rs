@@ -41,13 +41,13 @@ async fn mastodon_py_uses_the_feed_through_a_gateway() {
 }
 
 #[tokio::test]
-async fn the_limiter_page_works_in_a_browser_through_the_gateway() {
+async fn the_limiter_web_page_works_in_a_browser_through_the_gateway() {
     let arcade = Arcade::start(&[]).await;
     client("limiter-page.mjs", &[&arcade.host("limiter")]);
 }
 
 #[tokio::test]
-async fn the_kv_page_works_in_a_browser_through_the_gateway() {
+async fn the_kv_web_page_works_in_a_browser_through_the_gateway() {
     let arcade = Arcade::start(&[]).await;
     // The page is served before the nodes have found each other. Wait for them, because the script
     // expects that no command has failed.
@@ -132,8 +132,8 @@ async fn tus_uploads_a_video_that_plays_and_appears_in_the_feed() {
     let arcade = Arcade::start(&[]).await;
     let Some(mut clip) = arcade.clip().filter(|_| has_clients()) else { return };
 
-    // Append a 10 MB `free` box, which players skip. The script cuts the connection whenever it has
-    // sent 4 MB, and expects to interrupt the upload at least twice.
+    // Make the MP4 file larger with a 10 MB `free` box, which players skip. The upload script cuts
+    // the connection after every 4 MB, and expects to do so at least twice.
     let path = arcade.path("large.mp4");
     let size = 10_000_000_u32;
     clip.extend([&size.to_be_bytes()[..], b"free", &vec![0; size as usize - 8]].concat());
@@ -159,7 +159,7 @@ async fn inbox(arcade: &Arcade, user: &str) -> String {
 }
 
 #[tokio::test]
-async fn a_chat_message_reaches_notify_with_one_trace_in_all_logs() {
+async fn a_chat_message_has_one_trace_id_in_the_gateway_chat_and_notify_logs() {
     let arcade = Arcade::start(&["--log-requests", "requests"]).await;
     let token = arcade.token("chat").await;
     arcade.create_chat_with_bob(&token).await;
@@ -192,7 +192,7 @@ async fn a_chat_message_reaches_notify_with_one_trace_in_all_logs() {
 }
 
 #[tokio::test]
-async fn the_page_stops_a_system_while_the_others_answer() {
+async fn stopping_a_system_from_the_web_page_leaves_the_others_working() {
     let arcade = Arcade::start(&[]).await;
     client("arcade.mjs", &[&arcade.program.url("/"), &arcade.secret("operator")]);
 }

@@ -51,7 +51,7 @@ fn readme_command(arcade: &Arcade) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn no_get_fails_while_a_second_node_starts_stops_and_crashes() {
+async fn no_get_request_fails_while_a_second_node_starts_stops_and_crashes() {
     let arcade = Arc::new(Arcade::start(&[]).await);
     let shorten = arcade.request("shortener", "POST /shorten");
     let link = ok(shorten.json(&json!({ "url": "https://example.com/" }))).await;

@@ -1,4 +1,4 @@
-//! Crashes, ports that are in use, and unauthorized clients.
+//! Tests how the arcade handles crashes, ports that are in use, and unauthorized clients.
 
 use std::net::TcpListener;
 use std::process::Command;
@@ -51,8 +51,9 @@ async fn a_crash_affects_only_one_system_and_no_process_outlives_the_arcade() {
     until("the crash is shown", async || arcade.state("shortener").await["state"] == "failed")
         .await;
 
-    // The arcade must deregister the crashed system before its 15 s lease ends. Otherwise, any
-    // program that took over the port would receive the system's requests.
+    // The arcade must deregister the crashed system from the gateway, instead of waiting 15 s for
+    // the registration to expire. Otherwise, any program that took over the port would receive the
+    // system's requests.
     let is_gone = async || {
         let upstreams = ok(arcade.http.get(arcade.console("/upstreams"))).await;
         upstreams.as_array().unwrap().iter().all(|upstream| upstream["cluster"] != "shortener")

@@ -23,7 +23,7 @@ const SAMPLES: u32 = 40;
 type Sample = BTreeMap<&'static str, [u64; 3]>;
 
 #[tokio::test]
-async fn memory_files_and_tasks_level_off_under_mixed_load() {
+async fn memory_open_files_and_task_counts_level_off_under_mixed_load() {
     if !is_long() {
         return testing::skip("set VOUSSOIR_LONG=1");
     }
@@ -80,7 +80,7 @@ async fn memory_files_and_tasks_level_off_under_mixed_load() {
 /// Returns the memory (in megabytes) and the CPU usage (in percent of one core) of all processes
 /// together while there are no requests.
 async fn idle(arcade: &Arcade, duration: Duration) -> (u64, f64) {
-    // First wait for the work left over from startup or from the load to finish.
+    // First, let any work that is left over from startup or from the load finish.
     sleep(duration).await;
 
     let all = family(arcade.program.id());

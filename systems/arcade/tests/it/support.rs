@@ -28,7 +28,8 @@ pub(crate) struct Arcade {
     pub(crate) http: Client,
 }
 
-/// The ports that the tests must know in advance, so the operating system cannot choose them.
+/// The ports that the tests must know in advance, and therefore cannot leave to the operating
+/// system to choose.
 #[derive(Clone, Copy)]
 pub(crate) struct Ports {
     pub(crate) console: u16,
@@ -52,8 +53,8 @@ impl Ports {
         }
     }
 
-    /// Returns the options for an arcade that uses these ports. Except in long runs, they also
-    /// shrink the demo data.
+    /// Returns the options for an arcade that uses these ports. Unless `VOUSSOIR_LONG` is set, the
+    /// options also shrink the demo data.
     pub(crate) fn options(self) -> Vec<String> {
         let mut options = vec![
             format!("--console=127.0.0.1:{}", self.console),
@@ -141,7 +142,7 @@ impl Arcade {
         ok(request.basic_auth("ada", Some(PASSWORD))).await["token"].as_str().unwrap().to_owned()
     }
 
-    /// Presses a button such as `chat/stop`.
+    /// Sends the request behind a button on the arcade's page, such as `chat/stop`.
     pub(crate) async fn press(&self, button: &str) {
         let request = self.http.post(self.program.url(&format!("/systems/{button}")));
         ok(request.bearer_auth(self.secret("operator"))).await;
@@ -153,7 +154,7 @@ impl Arcade {
         all.as_array().unwrap().iter().find(|it| it["name"] == system).unwrap().clone()
     }
 
-    /// Returns a tiny video without sound, or `None` without ffmpeg.
+    /// Returns a tiny video that has no sound, or `None` if ffmpeg is not installed.
     pub(crate) fn clip(&self) -> Option<Vec<u8>> {
         let path = self.path("clip.mp4");
         let options = "-v error -y -f lavfi -i testsrc=duration=2:size=64x48:rate=10".split(' ');

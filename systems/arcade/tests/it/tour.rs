@@ -24,7 +24,7 @@ fn session_cookie(response: &Response) -> String {
 }
 
 #[tokio::test]
-async fn a_ticket_opens_one_revocable_session_in_one_system() {
+async fn a_sign_in_ticket_opens_one_revocable_session_in_one_system() {
     let arcade = Arcade::start(&[]).await;
 
     for system in SYSTEMS {
@@ -55,7 +55,8 @@ async fn a_ticket_opens_one_revocable_session_in_one_system() {
         assert_eq!(status(sign_in(&arcade, system, &unused)).await, 401);
     }
 
-    // Only the arcade's ticket token for this system can request tickets.
+    // Only the token `tickets-chat` may request tickets from `chat`. Another system's ticket token,
+    // the registration token, a user's token, and an empty token are all rejected.
     let others =
         [arcade.secret("tickets-feed"), arcade.secret("register-chat"), arcade.token("chat").await];
     for token in others.iter().map(String::as_str).chain([""]) {

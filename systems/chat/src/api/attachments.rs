@@ -77,7 +77,7 @@ pub(super) async fn delete(
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// Returns an upload's media type, or `None` unless browsers can safely display that type.
+/// Returns an upload's media type if browsers can safely display that type, and `None` otherwise.
 fn media_type(request: &HeaderMap) -> Option<String> {
     let safe = safe_headers(request.get(CONTENT_TYPE)?.to_str().ok()?);
     let media_type = safe.get(CONTENT_TYPE)?.to_str().ok()?;

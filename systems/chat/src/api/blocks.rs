@@ -1,4 +1,4 @@
-//! The routes for the users that a user has blocked.
+//! The routes that manage a user's block list.
 
 use axum::Json;
 use axum::extract::Path;

@@ -1,4 +1,5 @@
-//! The routes that only the page with two phones needs. `--no-demo` removes them.
+//! The routes that only the demo page needs, which shows two simulated phones. `--no-demo` removes
+//! these routes.
 
 use std::time::Duration;
 

@@ -42,13 +42,15 @@ pub(super) async fn upgrade(
         // Accept the Protobuf subprotocol although we do not support it. Clients retry a failed
         // upgrade forever, but they give up when we send a close frame with the reason.
         .protocols(["centrifuge-json", "centrifuge-protobuf"])
-        // The default buffer of 128 KiB would add up to more than 1 GB for 10,000 sockets.
+        // Use a small read buffer. The default of 128 KiB would add up to more than 1 GB for 10,000
+        // sockets.
         .read_buffer_size(1024)
         .max_frame_size(MAX_FRAME)
         .max_message_size(MAX_FRAME);
 
-    // The socket outlives this request, so carry two things over to its task: the trace, and the
-    // client whose share of the database is used to check the socket's token.
+    // The socket outlives this request, so pass the current trace and the current `Client` on to
+    // the socket's task. The query that checks the socket's token then counts against that client's
+    // share of the database.
     let traceparent = trace::current();
     let client = Client::current().unwrap_or_else(|| Client::network("unknown"));
     Ok(upgrade.on_upgrade(|socket| {

@@ -74,7 +74,8 @@ pub(crate) async fn media_type(
     .await
 }
 
-/// Like [`media_type`], but also keeps the attachment from expiring.
+/// Marks an attachment as sent, which keeps it from expiring, and returns its media type. Returns
+/// `None` if the conversation has no such attachment.
 pub(crate) async fn mark_sent(
     tx: &mut Tx,
     conversation: &ConversationId,

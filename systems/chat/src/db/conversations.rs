@@ -16,7 +16,7 @@ pub(crate) struct Head {
 
 db::from_row!(Head { last_seq, members_version });
 
-/// A conversation in the list of a user. Only groups have a title and an owner.
+/// An entry in a user's list of conversations. Only groups have a title and an owner.
 pub(crate) struct Listed {
     pub(crate) id: ConversationId,
     pub(crate) title: Option<String>,
@@ -38,7 +38,8 @@ impl FromRow for Listed {
     }
 }
 
-/// Returns a page of the conversations of a user, without the inbox.
+/// Returns a page of a user's conversations. It leaves out the user's inbox, which is the special
+/// conversation in which the server announces new conversations.
 pub(crate) async fn list(
     db: &Db,
     user: &UserName,
@@ -70,8 +71,8 @@ impl FromRow for Change {
     }
 }
 
-/// Returns the conversations whose head in the database differs from the head in `known`. A
-/// conversation that no longer exists is returned with negative counters.
+/// Returns the conversations whose `Head` (two change counters) in the database differs from the
+/// `Head` in `known`. A conversation that no longer exists is returned with negative counters.
 pub(crate) async fn changes(db: &Db, known: &[(ConversationId, Head)]) -> Result<Vec<Change>> {
     if known.is_empty() {
         return Ok(Vec::new());

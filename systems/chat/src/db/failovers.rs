@@ -7,8 +7,8 @@ use common::db::{self, Db, Sql, sql};
 use super::Result;
 use crate::ids::{ConversationId, Seq};
 
-/// An identifier of the database's history since it was created or restored, which changes with
-/// each failover that we detect.
+/// An identifier of the database's history since the database was created or restored. The
+/// identifier changes with each failover that a node detects.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct Lineage {
     /// PostgreSQL begins a new timeline whenever it promotes a standby. SQLite has only one.
@@ -19,8 +19,8 @@ pub(crate) struct Lineage {
 
 db::from_row!(Lineage { timeline, name });
 
-/// A message that a node has seen in the database, and whose disappearance proves that commits were
-/// lost. Its timestamp distinguishes it from a later message that reuses its sequence number.
+/// A message that a node has seen in the database. If the message disappears, commits were lost.
+/// The timestamp distinguishes it from a later message that reuses the same sequence number.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Witness {
     /// The message's timestamp. This field comes first, so that witnesses sort by time.

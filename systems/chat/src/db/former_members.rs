@@ -7,7 +7,8 @@ use super::members::Receipt;
 use super::{PAGE, Result};
 use crate::ids::{ConversationId, UserName};
 
-/// Moves a member to `former_members`, which keeps their receipt in case they return.
+/// Moves a member to `former_members`. That table keeps their receipt (how far messages were
+/// delivered to them and read), in case they return.
 pub(crate) async fn retire(
     tx: &mut Tx,
     id: &ConversationId,
@@ -44,7 +45,7 @@ pub(crate) async fn take(
     Ok(row.map(|(delivered, read, has_left)| (Receipt { delivered, read }, has_left)))
 }
 
-/// A group that a user has left, and to which they cannot be added until they allow it.
+/// A group that a user has left. Nobody can add the user again until the user allows it.
 #[derive(Serialize)]
 pub(crate) struct Departure {
     id: ConversationId,

@@ -25,8 +25,8 @@ impl Member {
     }
 }
 
-/// A member's progress in a conversation. One number covers all earlier messages, so no message
-/// needs a row for each member.
+/// How far a member has received and read a conversation. Each sequence number also covers all
+/// earlier messages, so we do not need a row for each message and member.
 #[derive(Clone, Copy, PartialEq, Eq, Serialize)]
 pub(crate) struct Receipt {
     pub(crate) delivered: Seq,
@@ -60,7 +60,7 @@ impl FromRow for Membership {
     }
 }
 
-/// Returns the memberships of a user among the conversations `ids`.
+/// Returns the user's membership in each of the conversations `ids` that the user belongs to.
 pub(crate) async fn memberships(
     db: &Db,
     user: &UserName,
@@ -152,7 +152,8 @@ pub(crate) async fn insert(
     tx.execute(insert).await.map(drop)
 }
 
-/// Raises the receipts of some members, but not beyond `last_seq`.
+/// Moves the `delivered` and `read` positions of the given members forward, but not beyond
+/// `last_seq`.
 pub(crate) async fn raise_receipts(
     tx: &mut Tx,
     id: &ConversationId,

@@ -19,9 +19,9 @@ pub(crate) struct NewMessage<'a> {
 
 /// Inserts a message, and returns its timestamp.
 ///
-/// Returns `None` if the sender has used the `client_id` before or is not a member, or if a block
-/// closes the direct conversation. These checks are part of the statement, so that an ordinary
-/// message needs no query for them.
+/// Returns `None` if the sender has used the `client_id` before or is not a member, or if this is a
+/// direct conversation in which one user has blocked the other. These checks are part of the
+/// statement, so that an ordinary message needs no extra query.
 pub(crate) async fn insert(tx: &mut Tx, message: &NewMessage<'_>, seq: Seq) -> Result<Option<i64>> {
     let NewMessage { conversation, sender, client_id, data } = message;
     tx.optional(sql!(

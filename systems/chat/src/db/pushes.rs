@@ -8,7 +8,7 @@ use super::Result;
 use crate::ids::{ConversationId, Seq, UserName};
 use crate::message::Message;
 
-/// A message that no round of push messages has covered yet.
+/// A chat message that has not been considered for push notifications yet.
 pub(crate) struct Unpushed {
     pub(crate) seq: Seq,
     pub(crate) sender: UserName,
@@ -18,10 +18,11 @@ pub(crate) struct Unpushed {
 
 db::from_row!(Unpushed { seq, sender, age });
 
-/// The progress of a conversation's rounds of push messages.
+/// How far a conversation's push notifications have got. They are sent in rounds, each of which
+/// covers a batch of new messages.
 pub(crate) struct Progress {
     pub(crate) pushed_seq: Seq,
-    /// The remaining pause after the last round, in milliseconds.
+    /// The time until the next round of push notifications may start, in milliseconds.
     pub(crate) pause: u64,
 }
 
@@ -52,8 +53,9 @@ pub(crate) async fn record_round(
     tx.execute(update).await.map(drop)
 }
 
-/// Returns the last message after `pushed` that is due for a push message. A message is due if it
-/// is at least `min_age` milliseconds old, or if its sequence number is at most `due`.
+/// Returns the newest message with a sequence number above `pushed` that is due for a push
+/// notification. A message is due if it is at least `min_age` milliseconds old, or if its sequence
+/// number is at most `due`.
 pub(crate) async fn last_due(
     tx: &mut Tx,
     id: &ConversationId,
@@ -87,8 +89,9 @@ pub(crate) async fn first_after(
     .await
 }
 
-/// Returns the members who have not confirmed some message after `pushed` and up to `last`. A
-/// member's own messages, and those from senders that they have blocked, do not count.
+/// Returns the members who have not confirmed the delivery of some message with
+/// `pushed < seq <= last`. A member's own messages, and those from senders that the member has
+/// blocked, do not count.
 pub(crate) async fn recipients(
     tx: &mut Tx,
     id: &ConversationId,
@@ -111,7 +114,7 @@ pub(crate) async fn recipients(
     .await
 }
 
-/// The messages that one push message covers.
+/// A summary of the chat messages that one push notification announces.
 pub(crate) struct Summary {
     pub(crate) last: Message,
     pub(crate) count: u32,
@@ -123,9 +126,9 @@ impl FromRow for Summary {
     }
 }
 
-/// Returns the last message that `user` has not confirmed, and how many such messages there are (up
-/// to `max_count`). Only messages that a round has already covered count, and neither the user's
-/// own nor those from blocked senders.
+/// Returns the last message whose delivery `user` has not confirmed, and how many such messages
+/// there are (up to `max_count`). Ignores the user's own messages, those from blocked senders, and
+/// those that no round of push notifications has covered yet.
 pub(crate) async fn summary(
     db: &Db,
     id: &ConversationId,

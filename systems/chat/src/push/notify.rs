@@ -19,11 +19,12 @@ use voussoir::tower::{Classify, DefaultClassifier, PolicyLayer, RequestError};
 
 use crate::ids::UserName;
 
-/// The timeout for the response headers, and separately for a stalled body. Together, the two fit
+/// The timeout for the response headers, and also for a stalled body. Even both waits together fit
 /// into a job's time limit of 30 s.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The problem types that distinguish two errors that `notify` both reports with status 404.
+/// `notify` reports both of these errors with status 404, so we tell them apart by their problem
+/// types.
 const UNKNOWN_USER: &str = "urn:voussoir:notify:unknown-person";
 const MISSING_TEMPLATE: &str = "urn:voussoir:notify:unknown-type";
 

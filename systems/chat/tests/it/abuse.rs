@@ -126,7 +126,7 @@ async fn all_sockets_of_a_user_share_one_message_limit() {
 }
 
 #[tokio::test]
-async fn a_bad_frame_closes_the_socket_with_the_matching_code() {
+async fn a_bad_frame_closes_the_websocket_with_the_matching_close_code() {
     let node = start(&Data::new(), &[]);
     let (_, [eve]) = new_group(&node).await;
     let malformed =

@@ -1,4 +1,4 @@
-//! Users and pages that request more than they are authorized for.
+//! Tests that users, and web pages on other sites, cannot access more than they are authorized for.
 
 use serde_json::json;
 use testing::{Data, ok, status};
@@ -73,7 +73,7 @@ async fn only_the_owner_can_add_or_remove_other_members() {
 }
 
 #[tokio::test]
-async fn a_removed_member_gets_nothing_more_on_any_node() {
+async fn a_removed_member_gets_no_further_messages_on_any_node() {
     let data = Data::new();
     let node = start(&data, &[]);
     let other = start(&data, &[]);
@@ -100,7 +100,7 @@ async fn a_removed_member_gets_nothing_more_on_any_node() {
 }
 
 #[tokio::test]
-async fn a_page_of_another_site_cannot_use_the_cookie() {
+async fn a_cross_origin_request_cannot_use_the_session_cookie() {
     let node = start(&Data::new(), &[]);
     let url = node.url("");
     let cookie = format!("chat_session={}", User::operator(&node).await.token);
@@ -131,7 +131,7 @@ async fn a_socket_needs_a_valid_token_as_long_as_it_is_open() {
 }
 
 #[tokio::test]
-async fn demo_routes_need_an_operator_and_are_removed_by_no_demo() {
+async fn demo_routes_need_an_operator_and_get_404_with_the_no_demo_option() {
     let data = Data::new();
     let demo = start(&data, &[]);
     let real = start(&data, &["--no-demo"]);

@@ -1,4 +1,4 @@
-//! Third-party clients, and the page.
+//! Tests with third-party clients, and with the chat system's own web page.
 
 use std::fs;
 
@@ -57,13 +57,13 @@ async fn the_demo_page_recovers_after_all_connections_are_cut() {
 }
 
 #[tokio::test]
-async fn the_page_lets_users_list_members_block_and_leave() {
+async fn the_web_page_lets_users_list_members_block_others_and_leave_a_group() {
     let node = start(&Data::new(), &[]);
     client("chat-members.mjs", &[&node.url("")]);
 }
 
 #[tokio::test]
-async fn a_client_with_200_conversations_is_back_after_each_of_12_disconnects() {
+async fn a_client_with_200_conversations_reconnects_after_each_of_12_disconnects() {
     let node = start(&Data::new().with_client_limits(), &[]);
     let [ada, bob] = users(&node, 0..2).await.try_into().unwrap();
     client("chat-reconnect.mjs", &[&node.url(""), &ada.token, &bob.token]);
@@ -92,8 +92,8 @@ async fn a_client_reloads_its_history_once_after_a_restore() {
     fs::remove_dir_all(data.directory()).unwrap();
     fs::rename(backup, data.directory()).unwrap();
 
-    // Reuse the sequence numbers that the client has already seen, so that it can detect the
-    // restore only by the new epoch.
+    // Send three messages, which reuse the sequence numbers that the client has already seen. The
+    // client can then detect the restore only because the epoch has changed.
     let hidden = start(&data, &[]);
     let mut socket = Socket::of(&hidden, &ada).await;
     for text in ["a", "b", "c"] {
@@ -105,7 +105,7 @@ async fn a_client_reloads_its_history_once_after_a_restore() {
 }
 
 #[tokio::test]
-async fn the_page_opens_more_conversations_than_a_socket_has_channels() {
+async fn the_web_page_can_open_more_conversations_than_the_channel_limit_of_a_socket() {
     let node = start(&Data::new(), &[]);
     client("chat-many.mjs", &[&node.url(""), &User::operator(&node).await.token]);
 }

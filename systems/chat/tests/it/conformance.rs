@@ -1,4 +1,5 @@
-//! The chat's routes, the commands of its WebSocket, and its probe, for the conformance suite.
+//! Describes the chat to the conformance suite: its HTTP routes, its WebSocket commands, and a
+//! probe that checks whether the chat works.
 
 use serde_json::{Value, json};
 use testing::conformance::{
@@ -54,8 +55,8 @@ impl System for Chat {
                 .depends_on(Dependency::Postgres, "db_up")
                 .depends_on(Dependency::Redis, "broadcast_up")
                 .depends_on(Dependency::Peer, "db_nodes");
-            // The S3 server is slow to start, so only the long run uses it. Otherwise, the nodes
-            // share a directory next to their data directories.
+            // The S3 server is slow to start, so use it only with `VOUSSOIR_LONG`. Otherwise, the
+            // nodes share a directory next to their data directories.
             description = if is_long() {
                 description.depends_on(Dependency::S3, "objects_up")
             } else {
@@ -75,8 +76,8 @@ impl System for Chat {
         let group = client.ok(Request::new("POST /conversations").json(&group)).await?;
         client.set("id", &group.field("/id")?);
 
-        // Set a placeholder id, because the rate limit check puts `{attachment}` into URLs without
-        // declaring that it needs one.
+        // Set a placeholder id, because the suite's rate limit check puts `{attachment}` into URLs
+        // even when `needs("attachment")` is false.
         client.set("attachment", &"0".repeat(32));
         if client.needs("attachment") {
             client.set("secret", "what-only-members-may-see");
@@ -92,13 +93,14 @@ impl System for Chat {
         Ok(())
     }
 
-    /// Sends a message, and receives it on another node. The long run does the same with an image.
+    /// Sends a message, and receives it on another node. With `VOUSSOIR_LONG`, also uploads an
+    /// attachment and downloads it from that node.
     async fn probe(&self, client: &Client) -> Result {
         let message = publish("{unique}", "hello");
         let offset = client.ok(socket("publish", &[message])).await?.field("/publish/offset")?;
 
         // The suite reads one frame for each line that it sends. Add a `send` command, which gets
-        // no reply, so that the frame read for it is the delivered message.
+        // no reply, so that the suite reads one more frame: the delivered message.
         let reader = client.on_next_node();
         let before = offset.parse::<u64>()? - 1;
         let position = json!({ "channel": "chat:{id}", "recover": true, "offset": before });

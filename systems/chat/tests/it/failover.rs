@@ -33,7 +33,8 @@ async fn fail_over(db: &Db, id: &str, kept: i64, added: i64) {
 }
 
 /// Makes a node serve 64 messages with timestamps far in the future, as if the database's clock had
-/// jumped back since they were written. The node keeps them as its newest witnesses.
+/// jumped back since they were written. To detect lost commits, a node checks that the newest
+/// messages it has served (its *witnesses*) still exist, and these 64 will look like the newest.
 async fn read_from_the_future(db: &Db, socket: &mut Socket, id: &str) {
     let insert = sql!(
         "with recursive numbers(n) as (select 1 union all select n + 1 from numbers where n < 64)
@@ -62,11 +63,11 @@ async fn recover(
     (socket, reply)
 }
 
-/// The cases vary how many messages are lost, how many replace them before a node checks, whether
-/// the reader is connected at the time, whether the clock has jumped back before, and which nodes
-/// are used.
+/// The cases vary how many messages are lost, how many new messages replace them before a node
+/// checks for losses, and which nodes are used. They also vary whether the reader is connected
+/// during the failover, and whether the clock has jumped back earlier.
 #[tokio::test]
-async fn after_lost_commits_clients_are_told_to_reload() {
+async fn clients_are_told_to_reload_after_a_failover_loses_commits() {
     let mut random = random();
     let data = Data::new();
     let nodes = start_cluster(&data);
@@ -110,13 +111,15 @@ async fn after_lost_commits_clients_are_told_to_reload() {
         }
 
         if has_jumped {
-            // Wait for the node's next check, which runs every second and discards older witnesses.
+            // Wait for the node's next check for lost commits, which runs every second. After the
+            // check, the node keeps watching only the 64 messages with the newest timestamps.
             tokio::time::sleep(Duration::from_millis(1200)).await;
         }
 
         fail_over(&db, &id, kept, added).await;
-        // Reconnect another device before the node is likely to have noticed the loss. Its outdated
-        // position must not be stored as a receipt.
+        // Reconnect another device before the node is likely to have noticed the loss. The device's
+        // position includes the lost messages, so the node must not store that position as a
+        // delivery receipt.
         if let Ok(mut early) = Socket::connect(&written.url(""), &members[1]).await {
             let position = json!({
                 "channel": format!("chat:{id}"),
@@ -175,7 +178,7 @@ async fn a_member_whose_invitation_is_lost_in_a_failover_loses_access() {
 }
 
 #[tokio::test]
-async fn a_failover_that_loses_the_new_epoch_does_not_bring_back_the_old_one() {
+async fn a_second_failover_that_loses_the_new_epoch_does_not_bring_back_the_old_epoch() {
     let data = Data::new();
     let node = start(&data, &[]);
     let db = database(&data).await;
@@ -196,7 +199,7 @@ async fn a_failover_that_loses_the_new_epoch_does_not_bring_back_the_old_one() {
 /// No message is lost in this test, so the nodes can detect the failover only by PostgreSQL's new
 /// timeline.
 #[tokio::test]
-async fn a_promoted_standby_begins_a_new_epoch_on_old_and_new_nodes() {
+async fn promoting_a_postgres_standby_closes_sockets_and_begins_a_new_epoch() {
     let Some(server) = Postgres::start() else { return };
     let data = server.data();
     let node = start(&data, &[]);

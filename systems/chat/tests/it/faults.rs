@@ -22,8 +22,8 @@ const WRITERS: usize = 20;
 struct Writer {
     user: User,
     id: String,
-    /// The epoch at the start of the test. A crash loses no commits, so recovering with this epoch
-    /// must always succeed.
+    /// The conversation's epoch at the start of the test, which a client sends to resume after a
+    /// reconnect. A crash loses no commits, so resuming with this epoch must always succeed.
     epoch: serde_json::Value,
     progress: Arc<Progress>,
     acknowledged: Vec<(usize, String)>,
@@ -48,8 +48,8 @@ impl Writer {
         self
     }
 
-    /// Connects, and writes and reads until every writer's last message has arrived, or the socket
-    /// closes.
+    /// Opens one socket, and then sends and receives messages until every writer's last message has
+    /// arrived, or the socket closes.
     async fn session(&mut self, url: &str, draft: &mut Option<String>) -> Result<(), Closed> {
         let mut socket = Socket::connect(url, &self.user).await?;
         let position = json!({
@@ -168,7 +168,7 @@ async fn crashes_of_two_nodes_and_redis_neither_lose_nor_duplicate_messages() {
 }
 
 #[tokio::test]
-async fn each_restore_makes_old_positions_invalid() {
+async fn restoring_a_backup_invalidates_the_positions_from_which_clients_resume() {
     let data = Data::new();
     let place = Data::local();
     let node = start(&data, &[]);
@@ -233,7 +233,7 @@ async fn messages_stay_in_order_when_the_clock_jumps_by_a_year() {
 }
 
 #[tokio::test]
-async fn a_full_disk_refuses_messages_and_leaves_no_gap() {
+async fn messages_refused_on_a_full_disk_leave_no_gap_in_the_offsets() {
     let Some((node, disk)) = SmallDisk::start(CHAT, &Data::local(), &OPTIONS) else { return };
     let (id, [ada]) = new_group(&node).await;
     let mut socket = Socket::of(&node, &ada).await;

@@ -1,4 +1,4 @@
-//! Blocking, the members of a group, and leaving it.
+//! Tests for blocking users, managing a group's members, and leaving a group.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,7 +11,7 @@ use crate::support::{User, new_group, random, start, start_cluster, users};
 const USERS: usize = 4;
 
 #[tokio::test]
-async fn a_block_closes_the_direct_conversation_until_it_is_lifted() {
+async fn blocking_a_user_stops_their_direct_messages_until_they_are_unblocked() {
     let node = start(&Data::new(), &[]);
     let [bob, eve] = users(&node, 0..2).await.try_into().unwrap();
     ok(eve.request(&node, "POST /conversations").json(&json!({ "members": ["p0"] }))).await;
@@ -34,7 +34,7 @@ async fn a_block_closes_the_direct_conversation_until_it_is_lifted() {
 }
 
 #[tokio::test]
-async fn leaving_a_group_unsubscribes_all_devices_and_updates_the_lists() {
+async fn leaving_a_group_unsubscribes_all_devices_and_updates_member_and_conversation_lists() {
     let node = start(&Data::new(), &[]);
     let (id, [ada, bob, _]) = new_group(&node).await;
     let mut devices =
@@ -53,7 +53,7 @@ async fn leaving_a_group_unsubscribes_all_devices_and_updates_the_lists() {
 }
 
 #[tokio::test]
-async fn receipts_shown_to_a_blocked_user_ignore_the_blocker() {
+async fn group_receipts_shown_to_a_blocked_user_leave_out_the_user_who_blocked_them() {
     let node = start(&Data::new(), &[]);
     let (id, [eve, bob, ada]) = new_group(&node).await;
     let mut socket = Socket::of(&node, &eve).await;
@@ -114,7 +114,7 @@ impl Model {
         is_allowed
     }
 
-    /// Returns the members and their receipts, as a member sees them.
+    /// Returns the members and their read receipts, as `viewer` sees them.
     fn members_for(&self, viewer: usize) -> Value {
         let members = self.members.iter().map(|&user| {
             let receipt = json!({ "delivered": self.read[&user], "read": self.read[&user] });
@@ -136,7 +136,7 @@ impl Model {
 /// Each step goes to a random node, so the test can catch a node that relies on a cached
 /// permission.
 #[tokio::test]
-async fn any_sequence_of_blocks_and_invitations_follows_the_rules() {
+async fn random_sequences_of_user_blocks_and_invitations_match_the_permission_model() {
     let mut random = random();
     let nodes = start_cluster(&Data::new());
     let users = users(&nodes[0], 0..USERS).await;

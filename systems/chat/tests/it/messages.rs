@@ -81,8 +81,9 @@ async fn a_message_is_sent_then_delivered_then_read() {
     assert_eq!(ping(&mut reader).await, "{}");
     sender.say(&id, "two").await;
     assert_eq!(reader.text().await, "two");
-    // Eve reads both messages, but the sender sees the receipt of the slowest member, Bob. His pong
-    // confirms only message 1, because message 2 was sent after the ping.
+    // Eve reads both messages, but the sender sees the receipt of the slowest member, Bob. A pong
+    // confirms delivery of the messages sent before its ping, so Bob's pong confirms only message
+    // 1.
     Socket::of(&node, &eve).await.mark_read(&id, 2).await;
     reader.send("{}").await;
     assert_eq!(sender.push().await["pub"]["data"], json!({ "delivered": 1, "read": 0 }));
@@ -98,7 +99,7 @@ async fn ping(socket: &mut Socket) -> String {
 }
 
 #[tokio::test]
-async fn an_app_that_opens_gets_everything_undelivered() {
+async fn a_reconnecting_app_gets_all_undelivered_messages() {
     let node = start(&Data::new(), &[]);
     let (id, [ada, bob]) = new_group(&node).await;
     let mut sender = Socket::of(&node, &ada).await;

@@ -17,8 +17,8 @@ async fn expect_online(node: &Program, observer: &User, id: &str, names: &[&str]
         let online = reply["presence"].as_object().unwrap().keys();
         online.filter(|name| **name != observer.name).eq(names)
     };
-    // Wait less than the 20 s between complete lists of users, or the periodic list would always
-    // cover up a change that was never sent.
+    // Nodes exchange complete lists of online users every 20 s. Wait less than that, or the next
+    // list would hide the fact that a change was never sent.
     let waited = timeout(Duration::from_secs(15), async {
         while !is_right().await {
             sleep(Duration::from_millis(250)).await;
@@ -36,8 +36,8 @@ async fn a_user_is_online_until_the_last_socket_ends() {
     let tablet = Socket::of(&node, &bob).await;
     phone.say(&id, "hello").await;
 
-    // If Redis is available, observe from a second node. It starts after Bob has connected, so it
-    // has to ask the first node for its users.
+    // If Redis is available, observe from a second node. That node starts after Bob has connected,
+    // so it has to ask the first node who is online.
     let has_redis = data.options().iter().any(|option| option == "--redis");
     let second = has_redis.then(|| start(&data, &[]));
     let observed = second.as_ref().unwrap_or(&node);
@@ -50,8 +50,8 @@ async fn a_user_is_online_until_the_last_socket_ends() {
     }
 }
 
-/// Sockets open and break in bursts on all nodes, and nodes restart. Afterward, each node must
-/// agree with a model.
+/// Sockets open and break in bursts on all nodes, and nodes restart. Afterward, each node must show
+/// exactly the users who still have an open socket.
 #[tokio::test]
 async fn all_nodes_agree_on_presence_after_any_changes() {
     let mut random = random();
@@ -96,7 +96,7 @@ async fn all_nodes_agree_on_presence_after_any_changes() {
 }
 
 #[tokio::test]
-async fn a_member_is_hidden_from_presence_until_they_write() {
+async fn a_member_is_not_shown_as_online_until_they_write_in_the_conversation() {
     let node = start(&Data::new(), &[]);
     let (group, [eve, bob]) = new_group(&node).await;
     ok(eve.request(&node, "POST /conversations").json(&json!({ "members": ["p1"] }))).await;

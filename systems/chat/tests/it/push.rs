@@ -58,7 +58,7 @@ async fn until_no_job_is_left(data: &Data) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_lively_group_of_500_does_not_delay_the_push_message_of_another_user() {
+async fn a_busy_group_of_500_does_not_delay_the_push_message_of_another_user() {
     // Each request takes 200 ms, so the eight workers need more than 12 s for the group's 499 push
     // messages.
     let (url, requests) = notify(async |_| sleep(Duration::from_millis(200)).await).await;
@@ -97,7 +97,7 @@ async fn a_lively_group_of_500_does_not_delay_the_push_message_of_another_user()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_large_group_pauses_between_rounds_of_push_messages() {
+async fn a_second_push_notification_to_a_large_group_is_postponed() {
     let data = Data::new();
     let node = start(
         &data,
@@ -153,7 +153,7 @@ async fn one_push_message_covers_all_undelivered_messages_of_a_member() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_message_too_recent_for_one_round_is_pushed_in_the_next() {
+async fn a_message_too_recent_for_one_push_job_is_pushed_by_the_next_job() {
     let (url, requests) = notify(async |_| StatusCode::ACCEPTED).await;
     let data = Data::new();
     let node = start(&data, &["--notify", &url, "--notify-token", TOKEN, "--notify-after", "1h"]);
@@ -162,8 +162,8 @@ async fn a_message_too_recent_for_one_round_is_pushed_in_the_next() {
     socket.say(&id, "first").await;
     socket.say(&id, "second").await;
 
-    // Make the jobs due without aging the messages, as if the clock had jumped back since they were
-    // written. Each round then covers only the message that it was scheduled for.
+    // Make the push jobs due without aging the messages, as if the clock had jumped back since the
+    // messages were written. Each job then pushes only the message that it was scheduled for.
     let db = database(&data).await;
     for (count, text) in [(1, "first"), (2, "second")] {
         db.execute(sql!("update conversations set push_paused_until = 0")).await.unwrap();
@@ -174,7 +174,7 @@ async fn a_message_too_recent_for_one_round_is_pushed_in_the_next() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_error_from_notify_affects_only_that_recipient() {
+async fn a_notify_error_for_one_recipient_does_not_affect_other_recipients() {
     let answer = async |name: String| match name.as_str() {
         "p1" => StatusCode::INTERNAL_SERVER_ERROR.into_response(),
         "p2" => (StatusCode::TOO_MANY_REQUESTS, [("retry-after", "300")]).into_response(),
@@ -216,7 +216,7 @@ async fn an_error_from_notify_affects_only_that_recipient() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_message_reaches_notify_with_its_trace_after_a_crash() {
+async fn a_push_message_reaches_the_notify_service_with_its_traceparent_after_a_crash() {
     const TRACE: &str = "4bf92f3577b34da6a3ce929d0e0e4736";
     let data = Data::new();
     let traceparent = format!("00-{TRACE}-00f067aa0ba902b7-01");

@@ -1,4 +1,5 @@
-//! The benchmarks of the README. They print measurements, and only fail if a message is missing.
+//! The benchmarks of the README. They print their measurements, and fail if a message is missing or
+//! a socket closes, but not if the server is slow.
 //!
 //! Without `VOUSSOIR_LONG`, they run briefly with few sockets.
 
@@ -103,7 +104,7 @@ async fn memory_of_idle_sockets() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn throughput_between_pairs() {
+async fn message_throughput_between_pairs_of_users() {
     let (pairs, each) = size((100, 300), (2, 5));
     let node = start(&Data::new(), &[]);
 
@@ -140,11 +141,11 @@ async fn throughput_between_pairs() {
     );
 }
 
-/// Measures how many hints a node reads per CPU second. Each node has to read the hints of all
-/// other nodes, even if it has no sockets.
+/// Measures how many hints (the notifications that nodes broadcast about changes) a node reads per
+/// CPU second. Each node has to read the hints of all other nodes, even if it has no sockets.
 #[cfg(feature = "redis")]
 #[tokio::test]
-async fn throughput_of_hints_from_other_nodes() {
+async fn throughput_of_reading_change_notifications_from_other_nodes() {
     use futures_util::{StreamExt, stream};
     use serde_json::json;
 
@@ -157,8 +158,8 @@ async fn throughput_of_hints_from_other_nodes() {
     let hints = size(100_000, 100);
     let (id, [ada, bob]) = crate::support::new_group(&node).await;
 
-    // We will send a hint that Bob is online last, to see when the node has read all hints. Bob has
-    // to write first, or his presence would be hidden.
+    // The last hint will say that Bob is online, so that Ada can see when the node has read all
+    // hints. Bob has to write a message first, or his presence would be hidden from her.
     let mut writer = Socket::of(&node, &bob).await;
     writer.say(&id, "hello").await;
     writer.send("leave").await;

@@ -62,7 +62,8 @@ impl Socket {
         socket
     }
 
-    /// Returns the result of a command, or its error with `code` and `message`.
+    /// Sends a command, and returns its result. If the command fails, returns the server's error
+    /// object, which has `code` and `message`.
     pub(crate) async fn try_call(
         &mut self,
         method: &str,
@@ -82,7 +83,8 @@ impl Socket {
         }
     }
 
-    /// Like `try_call`, but adds the channel of a conversation.
+    /// Like `try_call`, but sets the `channel` parameter to the conversation `id` unless it is
+    /// given, and panics if the socket closes.
     pub(crate) async fn call(&mut self, method: &str, id: &str, mut parameters: Value) -> Value {
         if parameters.get("channel").is_none() {
             parameters["channel"] = format!("chat:{id}").into();
@@ -113,7 +115,7 @@ impl Socket {
         self.push().await["pub"]["data"]["text"].take()
     }
 
-    /// Reads until the socket ends.
+    /// Reads until the socket closes, and returns the close code.
     pub(crate) async fn run(&mut self) -> Closed {
         loop {
             if let Err(code) = self.read().await {
@@ -152,7 +154,8 @@ impl Socket {
     }
 }
 
-/// Returns the parameters of `publish`. The start of the text is the `client_id`.
+/// Returns the parameters of a `publish` command. The first 30 characters of `text` also serve as
+/// the message's `client_id`.
 pub(crate) fn message(id: &str, text: &str) -> Value {
     json!({
         "channel": format!("chat:{id}"),

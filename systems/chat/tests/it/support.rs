@@ -1,4 +1,4 @@
-//! Nodes, users, and their requests.
+//! Helpers for starting nodes, creating users, and sending requests as those users.
 
 use std::ops::Range;
 
@@ -14,7 +14,8 @@ pub(crate) fn start(data: &Data, options: &[&str]) -> Program {
     Program::start(CHAT, data, &[&OPTIONS, options].concat())
 }
 
-/// Starts two nodes if Redis can connect them, and otherwise one.
+/// Starts two nodes if the test has a Redis server through which they can communicate, and
+/// otherwise one node.
 pub(crate) fn start_cluster(data: &Data) -> Vec<Program> {
     let has_redis = data.options().iter().any(|option| option == "--redis");
     (0..=usize::from(has_redis)).map(|_| start(data, &[])).collect()
@@ -74,7 +75,8 @@ impl User {
         request.header("content-type", kind).body(body.to_vec())
     }
 
-    /// Returns the last message of a conversation that counts as delivered to this user.
+    /// Returns the sequence number up to which the messages of conversation `id` count as delivered
+    /// to this user.
     pub(crate) async fn delivered(&self, node: &Program, id: &str) -> i64 {
         let members = ok(self.request(node, &format!("GET /conversations/{id}/members"))).await;
         members[&self.name]["delivered"].as_i64().unwrap()
@@ -101,7 +103,7 @@ pub(crate) async fn offline_users(data: &Data, count: usize) -> Vec<String> {
     names
 }
 
-/// Creates a group that belongs to its first member, and returns its id.
+/// Creates a group whose owner is `members[0]`, and returns the group's id.
 pub(crate) async fn group(node: &Program, members: &[User]) -> String {
     let names: Vec<_> = members.iter().map(|user| &user.name).collect();
     group_of(node, &members[0], &names).await

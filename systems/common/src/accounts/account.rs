@@ -20,9 +20,9 @@ pub struct Account {
 }
 
 db::id!(
-    /// How often an account's tokens had been revoked at the time when it was authenticated. If
-    /// there has been another revocation since then, the authenticated `Account` can no longer
-    /// create tokens.
+    /// The number of times that an account's tokens had been revoked when the account was
+    /// authenticated. If there has been another revocation since then, the authenticated `Account`
+    /// can no longer create tokens.
     pub(super) Generation
 );
 
@@ -34,8 +34,8 @@ db::newtype!(TokenHash(String));
 /// The credential that the sender has presented.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Proof {
-    /// The password. Accounts that are used without authentication, as by the command line, also
-    /// have this proof.
+    /// The account's password. This variant is also used where no authentication is needed, such as
+    /// on the command line.
     Password,
     /// A session cookie.
     Session(TokenHash),

@@ -26,9 +26,9 @@ pub(super) const KNOWN_FOR: Duration = Duration::from_secs(365 * 24 * 3600);
 const MAX_KNOWN: i64 = 20;
 
 /// The number of keys that each limiter can hold. It is large so that an attacker cannot cheaply
-/// reset an account's limit by getting its key evicted. Each such eviction from a full limiter
-/// takes about 2 million new keys, or 20,000 requests for each of the 100 guesses that it gains.
-/// Only recently used keys need memory.
+/// reset an account's limit by getting the account's key evicted. Evicting a key from a full
+/// limiter takes about 2 million new keys, and gains 100 guesses, so each extra guess costs 20,000
+/// requests. Only recently used keys need memory.
 const MAX_KEYS: usize = 4_000_000;
 
 /// Whether a client's browser or network has signed in to the account before.
@@ -42,7 +42,8 @@ pub(super) enum Standing {
 /// A client that tries a password.
 #[derive(Clone)]
 pub(super) struct Guesser {
-    /// The hash of the device cookie for a known browser, and otherwise the network.
+    /// Identifies the client: by the hash of its device cookie if it is a known browser, and
+    /// otherwise by its network.
     pub(super) id: String,
     pub(super) account: String,
     pub(super) standing: Standing,
@@ -94,8 +95,8 @@ impl Guesses {
         Ok(())
     }
 
-    /// Refunds a guess that `count` has counted, if the password was correct or could not be
-    /// checked.
+    /// Refunds a guess that `count` has counted. Call this if the password was correct or could not
+    /// be checked.
     pub(super) fn refund(&self, Guesser { id, account, standing }: &Guesser) {
         self.pairs.refund(&(id, account), 1);
         if *standing != Standing::KnownBrowser {

@@ -1,9 +1,9 @@
 //! The device cookie, by which an account recognizes a browser.
 //!
 //! The database records which browsers are known. However, the rate limit is applied before any
-//! query, and it must not reject a known browser just because others on its network are guessing
-//! passwords. The cookie is therefore also signed, so that the server can give the browser a
-//! separate allowance without asking the database.
+//! query, and must not reject a known browser just because other clients on the same network are
+//! guessing passwords. The cookie is therefore also signed, so that the server can give the browser
+//! a separate rate limit without asking the database.
 
 use http::HeaderMap;
 use http::header::COOKIE;
@@ -25,8 +25,8 @@ impl Accounts {
         format!("{}_device_{account}", self.0.system)
     }
 
-    /// Returns the account name of the first device cookie with a valid signature. This does not
-    /// query the database, so the account may no longer know the browser.
+    /// Returns the account name from the first device cookie that has a valid signature. This does
+    /// not query the database, so the browser may no longer be among the account's known browsers.
     pub(crate) fn account_of_browser(&self, headers: &HeaderMap) -> Option<String> {
         let key = self.0.device_key.get()?;
         let prefix = self.device_cookie("");
@@ -39,8 +39,8 @@ impl Accounts {
     }
 
     /// Records the client's browser as known, and returns the value for its device cookie. A
-    /// browser that is already known keeps its value, so that repeated sign-ins do not push out the
-    /// account's other browsers.
+    /// browser that is already known keeps its cookie value, so that repeated sign-ins do not push
+    /// other browsers out of the account's list of known browsers.
     pub(super) async fn remember_browser(
         &self,
         account: &Account,

@@ -23,7 +23,7 @@ pub(super) struct Directory {
     pub(super) system: String,
     pub(super) passwords: Passwords,
     pub(super) rechecks: Rechecks,
-    /// The key that signs device cookies, which all nodes share.
+    /// The key for signing device cookies. All nodes use the same key.
     pub(super) device_key: OnceCell<String>,
 }
 
@@ -91,7 +91,7 @@ impl Accounts {
     }
 
     /// Returns an account without checking any credentials. Use this only for the command line, the
-    /// arcade, and tests, never for a user's request.
+    /// `arcade` launcher, and tests, never for a user's request.
     ///
     /// # Errors
     ///

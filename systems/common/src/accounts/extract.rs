@@ -67,10 +67,10 @@ async fn account(request: &Parts) -> Result<Option<Account>, AccountError> {
     }
 }
 
-/// Reports the result of verifying the credentials in a request's headers to the server. After a
-/// success, the server cancels the request if the credentials are revoked, and counts later
-/// requests with these credentials against the account's limits. Call this if you verify a header
-/// without the extractors.
+/// Tells the server whether the credentials in a request's headers were valid. If they were, the
+/// server counts later requests with these credentials against the account's limits, and cancels
+/// this request if the credentials are revoked. Call this if you verify a header without the
+/// extractors.
 pub fn record(request: &Parts, outcome: &Result<Account, AccountError>) {
     let Some(info) = request.extensions.get::<ClientInfo>() else { return };
     match outcome {
@@ -89,8 +89,8 @@ fn not_served() -> AccountError {
     AccountError::unavailable("the server lacks `Server::accounts`")
 }
 
-/// Returns the request's `Context`. Fails if a page on another origin tries to write or to open a
-/// socket (CSRF protection).
+/// Returns the request's `Context`. Fails if a page on another origin sends a request with an
+/// unsafe method, such as `POST`, or opens a WebSocket (CSRF protection).
 fn context(request: &Parts) -> Result<&Context, AccountError> {
     let acts = !request.method.is_safe() || request.headers.contains_key(UPGRADE);
     if acts && crate::origin::is_foreign(&request.headers) {

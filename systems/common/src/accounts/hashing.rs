@@ -10,8 +10,8 @@ use parking_lot::Mutex;
 
 use crate::Error;
 
-/// The buffers that finished hashes have returned for reuse. There are never more buffers than the
-/// largest number of hashes that have run concurrently.
+/// The memory buffers that are free for reuse after a hash was computed. There are never more
+/// buffers than the largest number of hashes that were computed concurrently.
 static FREE_MEMORY: Mutex<Vec<Vec<Block>>> = Mutex::new(Vec::new());
 
 /// Returns the hash of a password with a new salt, as a string in the PHC format.

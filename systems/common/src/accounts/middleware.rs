@@ -16,8 +16,8 @@ use super::directory::Accounts;
 use super::error::AccountError;
 use super::revocation::RECHECK;
 
-/// If a read takes longer than this, its credentials are checked again before it responds.
-/// Otherwise, a long poll could return events that happened after a revocation.
+/// If a read-only request takes longer than this, its credentials are checked again before the
+/// response is sent. Otherwise, a long poll could return events that happened after a revocation.
 const LONG_READ: Duration = Duration::from_secs(1);
 
 /// The request extension that connects the extractors to this middleware.
@@ -67,8 +67,8 @@ pub(super) async fn provide(
         response = AccountError::Unauthorized.into_response();
     }
 
-    // For requests from a page, replace the `Basic` challenge, which would make the browser cover
-    // the page with its own password dialog.
+    // For requests from a web page, replace the `Basic` challenge with `Bearer`. `Basic` would make
+    // the browser cover the page with a password dialog.
     if is_from_page && let Some(challenge) = response.headers_mut().get_mut(WWW_AUTHENTICATE) {
         *challenge = HeaderValue::from_static("Bearer");
     }

@@ -23,8 +23,9 @@ const CACHED_FOR: Duration = Duration::from_secs(10);
 /// The longest wait for a hashing thread.
 const MAX_WAIT: Duration = Duration::from_secs(10);
 
-/// The bulkhead priority for strangers and for hashing new passwords. Known clients have the higher
-/// priority 0, so that strangers cannot crowd them out.
+/// The bulkhead priority for hashing new passwords, and for strangers, which are clients whose
+/// browser and network the account has not used before. Known clients have the higher priority 0,
+/// so that strangers cannot crowd them out.
 const LOW_PRIORITY: u8 = 1;
 
 pub(super) struct Passwords {
@@ -39,7 +40,8 @@ pub(super) struct Passwords {
     secret: [u8; 32],
 }
 
-/// An enabled account that has a password, and whether it knows the client's browser and network.
+/// An enabled account that has a password. The `known_` fields are nonzero if the account has been
+/// used from the client's browser or network before.
 struct PasswordRow {
     role: Role,
     generation: Generation,
@@ -93,16 +95,16 @@ impl Accounts {
         let account = Account { name: name.to_owned(), role, generation, proof: Proof::Password };
 
         if known_networks == 0 {
-            // Ignore a failure, because users must still be able to read while the database rejects
-            // writes. The next request tries again.
+            // Ignore a failure to remember the network, because users must still be able to sign in
+            // and read while the database rejects writes. The next request tries again.
             let _ = self.remember(&account, &network, false).await;
         }
 
         Ok(account)
     }
 
-    /// Compares a password with a stored hash. Concurrent requests with the same password share one
-    /// hash (single flight).
+    /// Compares a password with a stored hash. If one client sends concurrent requests with the
+    /// same name and password, the password is hashed only once (single flight).
     async fn verify(
         &self,
         guesser: Guesser,
@@ -167,8 +169,9 @@ impl Passwords {
     ) -> Result<(), AccountError> {
         self.guesses.count(guesser)?;
 
-        // Give all known browsers and networks of an account one bulkhead key. The owner can create
-        // any number of device cookies, and must not get a share for each of them.
+        // Give all known browsers and networks of an account the same bulkhead key. Otherwise, the
+        // account's owner could create many device cookies, and get a share of the hashing threads
+        // for each.
         let share = match guesser.standing {
             Standing::Stranger => self.threads.for_key(&guesser.id).with_priority(LOW_PRIORITY),
             _ => self.threads.for_key(&guesser.account),
@@ -203,7 +206,7 @@ async fn run<T: Send + 'static>(
     let permit =
         permit.map_err(|error| AccountError::Unavailable(problem::busy("sign-ins", error)))?;
 
-    // The thread holds the permit, because it keeps running if the request is canceled.
+    // Move the permit into the blocking task, which keeps running even if the request is canceled.
     let work = tokio::task::spawn_blocking(move || {
         let _permit = permit;
         work()

@@ -92,8 +92,9 @@ impl Accounts {
         self.set_password(&account, new).await
     }
 
-    /// Waits until the token or the password of a connection is no longer valid. Checks every 10
-    /// seconds, with one query for up to 500 connections.
+    /// Waits until the token or the password with which `account` was authenticated is no longer
+    /// valid, so that you can close its connection. Checks every 10 seconds, with one query for up
+    /// to 500 connections.
     ///
     /// While the database is not available, the connection stays open (it fails open).
     pub async fn revoked(&self, account: &Account) {

@@ -69,8 +69,8 @@ impl Accounts {
         client: &ClientInfo,
         headers: &HeaderMap,
     ) -> Result<AppendHeaders<[(HeaderName, String); 2]>, AccountError> {
-        // Use the disk reserve, because users must be able to sign in and delete something when the
-        // disk is full.
+        // Allow these writes to use the reserved disk space, because users must be able to sign in
+        // and delete something when the disk is full.
         let session = disk::with_reserve(self.issue(account, Some(SESSION))).await?;
         let device = disk::with_reserve(self.remember_browser(account, client)).await?;
 

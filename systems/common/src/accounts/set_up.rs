@@ -40,8 +40,8 @@ impl Accounts {
     ///
     /// Returns an error if an option is invalid or the database is not available.
     pub async fn set_up(&self, options: &AccountOptions) -> Result<Welcome, Error> {
-        // Load the signing key now, so that the rate limit recognizes device cookies from the first
-        // request on.
+        // Load the key that signs device cookies now, so that the rate limit recognizes those
+        // cookies from the first request on.
         self.device_key().await?;
 
         let any: Option<String> =

@@ -46,8 +46,8 @@ pub(super) async fn issue(
 
 /// Uses up a ticket, and returns its account.
 pub(super) async fn redeem(accounts: &Accounts, ticket: &str) -> Result<Account, AccountError> {
-    // Reject tickets outside the arcade. A system that runs alone could otherwise redeem the
-    // tickets of an arcade system that shares its database.
+    // Reject all tickets unless this system runs inside the arcade. A standalone system could
+    // otherwise redeem tickets that were issued by an arcade system with the same database.
     arcade::ticket_token().ok_or(AccountError::Unauthorized)?;
 
     disk::with_reserve(accounts.redeem(ticket, PURPOSE)).await

@@ -11,11 +11,11 @@ use super::error::AccountError;
 use super::extract::Operator;
 use crate::db::{self, sql};
 
-/// The `purpose` that is stored with ordinary tokens. A code stores a hash as its purpose, so it
-/// can never be used as a token.
+/// The `purpose` that is stored with ordinary tokens. Single-use codes are in the same table, but
+/// their `purpose` is always a hash, so a code can never be used as a token.
 pub(super) const ACCESS: &str = "access";
 
-/// The lifetime of a code, as RFC 6749 recommends.
+/// The lifetime of a single-use code, which is the maximum that RFC 6749 recommends.
 const CODE_LIFETIME: Duration = Duration::from_secs(600);
 
 /// The SQL clauses that select valid tokens. A token is valid unless it has expired, its parent has
@@ -84,16 +84,16 @@ struct TokenRow {
 }
 db::from_row!(TokenRow { name, role, generation, purpose, expires, parent });
 
-// All of these methods fail if the database is not available, and with `Unauthorized` after a
-// revocation.
+// All of these methods fail if the database is not available. They fail with `Unauthorized` if the
+// credentials that you pass have been revoked.
 #[allow(clippy::missing_errors_doc)]
 impl Accounts {
     /// Returns a new token for an account. If the account was authenticated with a token or a
     /// session, the new token is *derived*: it is only valid as long as that parent is, and it
     /// cannot create further tokens.
     ///
-    /// An account keeps its newest 1,000 tokens of each kind: with and without a lifetime, derived
-    /// and not.
+    /// An account keeps only its newest 1,000 tokens of each kind. There are four kinds, depending
+    /// on whether a token has a lifetime, and on whether it is derived.
     pub async fn issue(
         &self,
         account: &Account,
@@ -102,8 +102,8 @@ impl Accounts {
         self.insert(random_token(), Grant { lifetime, ..Grant::by(account, ACCESS)? }).await
     }
 
-    /// Returns a token with which an operator can act as another account. Revoking the tokens of
-    /// either account revokes it.
+    /// Returns a token with which an operator can act as another account. The token becomes invalid
+    /// when the tokens of either the operator or that account are revoked.
     pub async fn impersonate(
         &self,
         Operator(operator): &Operator,
@@ -140,8 +140,8 @@ impl Accounts {
         Ok(Account { role: Role::User, proof: Proof::Derived(hash(token)), ..account })
     }
 
-    /// Returns a code that works once, for 10 minutes, and only for the same `purpose`, such as the
-    /// id and the redirect URI of an OAuth client.
+    /// Returns a single-use code that is valid for 10 minutes. Redeeming the code requires the same
+    /// `purpose`, which can be, for example, the id and the redirect URI of an OAuth client.
     pub async fn issue_code(
         &self,
         account: &Account,
@@ -170,8 +170,9 @@ impl Accounts {
 
     /// Uses up a code. Returns its account, or [`AccountError::Unauthorized`].
     pub async fn redeem(&self, code: &str, purpose: &str) -> Result<Account, AccountError> {
-        // Delete the code and read the generation in one statement, so that a revocation cannot
-        // come between them and leave us with a generation in which the code was no longer valid.
+        // Delete the code and read the account's generation in one statement. With two statements,
+        // a revocation could come in between, and the returned `Account` would carry the new
+        // generation and so survive the revocation.
         let delete = sql!(
             "delete from account_tokens
              where hash = :code and purpose = :purpose and expires > now_ms()
@@ -217,9 +218,9 @@ impl Accounts {
     ) -> Result<String, AccountError> {
         let mut tx = self.0.db.begin().await?;
 
-        // Lock the grantor's row, which a revocation updates before it deletes the tokens. Either
-        // the revocation comes first and this check fails, or it waits for our commit and then
-        // deletes the new token, too.
+        // Lock the grantor's row in `accounts`. A revocation updates that row before it deletes the
+        // account's tokens, so there are only two cases. Either the revocation comes first and this
+        // check fails, or the revocation waits for our commit and then deletes the new token, too.
         let is_current = sql!(
             "select generation from accounts
              where name = :name and generation = :generation and disabled = 0

@@ -42,7 +42,8 @@ pub(super) enum Database {
     Postgres(String),
 }
 
-/// A checked copy of a database.
+/// A copy of a database that has passed a check: SQLite's integrity check, or `is_complete_dump`
+/// for PostgreSQL.
 pub(super) struct Snapshot {
     /// The name of the file.
     pub(super) name: String,
@@ -79,8 +80,9 @@ impl Database {
         matches!(ending, Some(b"" | b"-wal" | b"-shm" | b"-nodes"))
     }
 
-    /// Copies the database into `directory`. The copy leaves out the epoch, so that each database
-    /// restored from it starts a new epoch.
+    /// Copies the database into `directory`. The copy leaves out the row of the `epoch` table, so
+    /// each database restored from it gets a new epoch, which tells clients that a restore has
+    /// happened.
     pub(super) async fn copy_to(
         &self,
         directory: &Path,

@@ -17,7 +17,7 @@ pub(crate) fn refuse_incomplete(data: &Path) -> Result<(), Error> {
     Ok(())
 }
 
-/// A backup that is being written. Dropping it deletes it.
+/// A backup that is still being written. Dropping this value deletes the unfinished directory.
 pub(super) struct Incomplete {
     path: PathBuf,
     target: PathBuf,
@@ -83,7 +83,8 @@ impl Drop for Incomplete {
     }
 }
 
-/// Copies a file or a directory. Adds what cannot be copied to `left_out`, with the reason.
+/// Copies a file or a directory. Skips special files, an unreadable `lost+found`, and files that
+/// are deleted meanwhile, and adds them to `left_out` with the reason.
 pub(super) fn copy_tree(
     source: &Path,
     copy: &Path,

@@ -27,7 +27,7 @@ use crate::{Error, Shutdown};
 const HEARTBEAT: Duration = Duration::from_secs(1);
 
 /// The timeout for calls to Redis. It is generous, because no request waits for these calls, and a
-/// spurious timeout would make all readers poll.
+/// spurious timeout would make all readers fall back to polling the database.
 const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The backoff after a failure.
@@ -100,7 +100,7 @@ impl<T: Hint> Outbox<T> {
     }
 }
 
-/// Starts the relay in the background, and returns its outbox.
+/// Starts the relay in the background, and returns the queue for the hints that it is to publish.
 pub(super) fn start<T: Hint>(
     url: &str,
     name: &str,

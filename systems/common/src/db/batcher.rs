@@ -1,4 +1,4 @@
-//! Lets concurrent callers share one statement.
+//! Batches concurrent database calls, so that they share one SQL statement.
 
 use std::time::Duration;
 
@@ -19,8 +19,8 @@ type Call<I, O> = (I, oneshot::Sender<Result<O, DbError>>);
 ///
 /// Only one batch of up to 500 calls runs at a time, so there are fewer round trips per call as the
 /// load rises. Each batch waits 2 ms for more calls to arrive. The queue holds one more batch, and
-/// further calls wait until there is room (backpressure). A batch is not charged to any
-/// [client](crate::client), so use this for background work, such as jobs.
+/// further calls wait until there is room (backpressure). A batch does not count against any
+/// [client](crate::client)'s share of the database, so use this for background work, such as jobs.
 ///
 /// ```
 /// # use std::collections::HashMap;

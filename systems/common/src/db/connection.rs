@@ -66,13 +66,14 @@ impl Statement {
         Self::new(text, Arguments::None)
     }
 
-    /// Returns whether the statement neither changes nor locks rows.
+    /// Returns `true` if the statement only reads, without changing or locking rows.
     pub(super) fn is_read(&self) -> bool {
         let writes = |(_, word)| is_one_of(word, &["insert", "update", "delete", "share"]);
         self.starts_with(&["select", "with", "explain"]) && !tokens(&self.text).any(writes)
     }
 
-    /// Returns whether SQLite cannot run the statement within a transaction.
+    /// Returns `true` for `vacuum` and `pragma` statements, which have to run outside a transaction
+    /// in SQLite.
     pub(super) fn is_maintenance(&self) -> bool {
         self.starts_with(&["vacuum", "pragma"])
     }
@@ -132,8 +133,8 @@ impl Connector {
             // Open after three failures in a row. A pool connects too rarely for a rule that needs
             // many calls, such as a failure rate.
             .consecutive_failures(3)
-            // Try again after only a second, because a probe is cheap, and any further wait
-            // prolongs the outage.
+            // Try again after only a second, because one connection attempt is cheap, and any
+            // further wait prolongs the outage.
             .open_for(Duration::from_secs(1))
             // One successful connection is enough to show that the server is back.
             .half_open_calls(1)
@@ -248,11 +249,12 @@ impl Connector {
     }
 }
 
-/// Returns the settings with which PostgreSQL enforces the deadlines, even if this node freezes.
+/// Returns the SQL that sets PostgreSQL's own timeouts. The server enforces them even if this node
+/// freezes.
 fn timeouts(statement: Duration) -> String {
-    // A statement can wait twice for one row: first for its place in the lock's queue, and then for
-    // the holder. With two fifths of the timeout each, both waits together still fit into the
-    // statement timeout.
+    // A statement can wait twice to lock one row: first for its place in the lock's queue, and then
+    // for the lock's holder. Limit each wait to two fifths of the statement timeout, so that both
+    // waits together still fit into that timeout.
     let lock = (statement * 2 / 5).as_millis();
     let idle = idle_timeout(statement).as_millis();
     format!(
@@ -262,7 +264,7 @@ fn timeouts(statement: Duration) -> String {
     )
 }
 
-/// Returns how long a transaction may hold its locks between two statements.
+/// Returns how long a transaction may stay idle between two statements, holding its locks.
 pub(super) fn idle_timeout(statement: Duration) -> Duration {
     statement.min(Duration::from_mins(1))
 }
@@ -287,7 +289,8 @@ enum Driver {
 }
 
 impl Connection {
-    /// Returns whether neither this connection nor another one of its generation has broken.
+    /// Returns `false` if this connection has broken, or if another connection's failure has since
+    /// started a new `generation`.
     pub(super) fn is_usable(&self) -> bool {
         let is_current = self.generation == self.connector.generation.load(Ordering::Relaxed);
         self.driver.is_some() && is_current
@@ -355,8 +358,8 @@ impl Connection {
                     error.as_database_error().and_then(DatabaseError::code).map(String::from);
                 let error = DbError::from(error);
 
-                // A client may be able to provoke the errors in the first two arms, so they must
-                // not close the connections that other clients use.
+                // A client may be able to provoke the errors in the first two match arms, so those
+                // errors must not close the connections that other clients use.
                 let damage = match (code.as_deref(), &error) {
                     // A deadlock or a serialization failure, after which the connection still
                     // works.

@@ -57,11 +57,12 @@ struct Translation {
     closers: Vec<&'static str>,
 }
 
-/// A parameter of a fragment.
+/// A named parameter, such as `:id`, in a fragment of SQL.
 struct Slot {
     name: &'static str,
     shape: Shape,
-    /// The SQL that replaces the parameter, once it has been used.
+    /// The SQL that replaces the parameter, or `None` until the parameter first appears in the
+    /// text.
     sql: Option<String>,
 }
 

@@ -59,8 +59,8 @@ impl DbError {
         }
     }
 
-    /// Returns whether the database has rejected a value of the write, so that this write can never
-    /// succeed.
+    /// Returns whether the database has rejected a write because of one of its values, for example
+    /// for violating a constraint. Such a write can never succeed.
     ///
     /// This is false for other [`Invalid`](Self::Invalid) errors, such as a missing table or a
     /// wrong password, because the write can succeed once an operator has fixed the cause.
@@ -154,14 +154,15 @@ fn from_database(error: sqlx::Error) -> DbError {
         "57014" | "55P03" => DbError::Timeout,
         "53100" => DbError::DiskFull,
         // Another node has altered a table, so a prepared statement is out of date. Treat the
-        // connection as broken, because only a new one prepares the statement again.
+        // connection as broken, because only a new connection prepares the statement again.
         "0A000" if cause.message().contains("cached plan") => DbError::unavailable(error),
         _ if transient.iter().any(|class| code.starts_with(class)) => DbError::unavailable(error),
         _ => DbError::invalid(error),
     }
 }
 
-/// Responds with 429 if the client has used up its share, and otherwise with 503.
+/// Responds with 429 if the client has used up its share of the database connections, and otherwise
+/// with 503.
 impl From<DbError> for Problem {
     fn from(error: DbError) -> Self {
         match error {

@@ -77,7 +77,8 @@ impl Health {
         self.is_displaced.load(Ordering::Relaxed)
     }
 
-    /// Sets whether this node has been displaced, and returns the previous value.
+    /// Sets whether a conflicting node has taken over the database from this node, and returns the
+    /// previous value.
     pub(super) fn set_displaced(&self, is_displaced: bool) -> bool {
         self.is_displaced.swap(is_displaced, Ordering::Relaxed)
     }

@@ -4,8 +4,8 @@
 use super::{Db, DbError, Schema, sql};
 
 /// The tables that identify the database. A backup keeps the row in `identity`, but omits the row
-/// in `epoch`. For each system, `object_locations` has the id of the location in which it stores
-/// its objects.
+/// in `epoch`. `object_locations` has one row per system, with the id of the location where that
+/// system stores its objects.
 pub(super) const SCHEMA: Schema = Schema::new(
     "identity",
     &["create table identity(id bigint primary key, name text not null);
@@ -19,16 +19,16 @@ pub(super) const SCHEMA: Schema = Schema::new(
 pub struct Identity {
     /// A random name that the database gets when it is created. Its backups have the same name.
     pub id: String,
-    /// A random name for this line of the database's history. Each database that is restored from a
-    /// backup gets a new one.
+    /// A random name that changes when the database is restored from a backup. Each restored copy
+    /// gets a new one.
     ///
     /// After a restore, counters hand out numbers that they have handed out before. A client that
-    /// stores the epoch together with such a number can tell when the number is no longer
+    /// stores the epoch together with a counter's value can tell when that value is no longer
     /// meaningful.
     pub epoch: String,
-    /// Where the database is: the path of the SQLite file, or the ids of PostgreSQL's cluster and
-    /// of the database in it. It distinguishes a plain copy from the original, and stays the same
-    /// after a failover to a physical standby.
+    /// Where the database is. For SQLite, this is the file's path, and for PostgreSQL, the ids of
+    /// the cluster and the database. This value distinguishes a direct copy of the database from
+    /// the original, and stays the same after a failover to a physical standby.
     pub place: String,
 }
 

@@ -17,8 +17,8 @@ use super::health;
 static ROUND_TRIPS: LazyLock<Counter> = LazyLock::new(Counter::default);
 
 static ERRORS: LazyLock<Family<[(&str, &str); 1], Counter>> = LazyLock::new(|| {
-    // Create each series at 0, because Prometheus's `rate()` would miss the first error if the
-    // series only appeared with it.
+    // Create each series at 0. If a series only appeared with its first error, Prometheus's
+    // `rate()` would miss that error.
     let errors = Family::<_, Counter>::default();
     for kind in ["unavailable", "timeout", "busy", "disk_full", "invalid"] {
         errors.get_or_create(&[("kind", kind)]).inc_by(0);

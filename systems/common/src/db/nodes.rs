@@ -22,8 +22,8 @@ pub(super) const CONFLICT: &str = "another node uses this database, and at least
                                    has no `--redis`: stop the other node, \
                                    or give `--redis` to both";
 
-/// How long a starting node waits for the claim. This is longer than the 5 s for which PostgreSQL
-/// keeps the lock of a node that has gone silent.
+/// How long a starting node waits for the lock on the database. This is longer than the 5 s for
+/// which PostgreSQL keeps the lock of a node that has stopped responding.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(8);
 
 enum Claim {
@@ -51,7 +51,8 @@ pub(super) async fn join(
     Ok(())
 }
 
-/// Holds the claim, and takes it again if its connection breaks.
+/// Holds the lock on the database (the claim), and takes it again if the connection that holds it
+/// breaks.
 async fn keep(claim: Claim, pool: Arc<Pool>, health: Arc<Health>, has_redis: bool) {
     let mut claim = Some(claim);
     loop {

@@ -13,11 +13,12 @@ use super::connection::{Connection, Connector};
 use super::work::{self, MAX_WAIT, Outcome, Work};
 use super::{DbError, Dialect, Limits, Output};
 
-/// A connection that has worked this recently is not pinged, so a busy node spends no round trips
-/// on pings.
+/// If a connection has worked within this time, it is reused without a ping, so a busy node spends
+/// no round trips on pings.
 const TRUSTED_FOR: Duration = Duration::from_millis(500);
 
-/// How long a connection can be idle before it is closed, which frees it for other nodes.
+/// How long a connection can be idle before the pool closes it, so that other nodes can use its
+/// slot on the database server.
 const MAX_IDLE: Duration = Duration::from_secs(30);
 
 /// How long to wait before connecting again after the server has hit its connection limit. Attempts
@@ -32,7 +33,8 @@ pub(super) struct Pool {
     /// The idle connections, with the most recently used one last.
     idle: Mutex<Vec<Connection>>,
     returned: Notify,
-    /// The time before which the server counts as full, so that no connection is opened.
+    /// The time until which the pool assumes that the server is at its connection limit, and opens
+    /// no connection.
     full_until: Mutex<Instant>,
     /// The queue for connections while the server is full. Whoever holds this lock gets the next
     /// connection, and tokio grants the lock in the order of arrival.
@@ -50,7 +52,7 @@ impl Pool {
         })
     }
 
-    /// Waits for the client's turn, and starts the work.
+    /// Waits for a permit from the bulkhead `turns`, and then starts the work in its own task.
     pub(super) async fn start(
         self: &Arc<Self>,
         turns: &Bulkhead,
@@ -75,9 +77,9 @@ impl Pool {
         }))
     }
 
-    /// Returns a connection for the caller to keep, such as the health check's. If the server is
-    /// full, this takes one from the pool. Otherwise, requests could use up all connections after a
-    /// server restart, and lock the health check out.
+    /// Opens a connection that the caller keeps, as the health check does. If the server is at its
+    /// connection limit, takes a connection from the pool instead. Without that fallback, requests
+    /// could use up all connections after a server restart, and lock the health check out.
     pub(super) async fn dedicated(&self) -> Result<Connection, DbError> {
         match self.connector.connect_anyway().await {
             Err(error) if error.is_connection_limit() => self.take(Instant::now() + MAX_WAIT).await,
@@ -94,8 +96,8 @@ impl Pool {
         }
     }
 
-    /// Returns an idle connection or opens a new one. If the server is full, waits until `deadline`
-    /// for a connection to be returned to the pool.
+    /// Returns an idle connection or opens a new one. If the server is at its connection limit,
+    /// waits until `deadline` for a connection to be returned to the pool.
     async fn take(&self, deadline: Instant) -> Result<Connection, DbError> {
         if !self.is_server_full()
             && let Some(connection) = self.try_take().await?
@@ -120,7 +122,7 @@ impl Pool {
     }
 
     /// Returns an idle connection or opens a new one. Returns `None` if no connection is idle and
-    /// the server is full.
+    /// the server is at its connection limit.
     async fn try_take(&self) -> Result<Option<Connection>, DbError> {
         loop {
             let Some(mut connection) = self.idle.lock().pop() else { break };

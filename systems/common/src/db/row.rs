@@ -91,7 +91,8 @@ impl<T: FromSql> FromRow for T {
     }
 }
 
-/// Calls a macro for each tuple size, with the types and the positions of the fields.
+/// Calls the macro `$implement` once for each tuple size, and passes it the type parameter and the
+/// index of each field.
 macro_rules! for_tuples {
     ($implement:ident) => {
         $implement!(A 0);

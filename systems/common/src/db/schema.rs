@@ -45,7 +45,8 @@ impl Schema {
         Self { name, steps }
     }
 
-    /// Returns the steps that a database with these versions has not run.
+    /// Returns the steps of this schema that the database has not run yet. `versions` maps each
+    /// schema's name to the number of steps that have run.
     fn missing(
         self,
         versions: &HashMap<String, usize>,
@@ -63,8 +64,8 @@ impl Schema {
     }
 }
 
-/// Returns an error if the database has a different format, to which this program's steps do not
-/// apply. Does not write to the database.
+/// Returns an error if the database's format differs from `FORMAT`, because this program's
+/// migration steps would not apply to it. Does not write to the database.
 pub(super) async fn check_format(
     connection: &mut Connection,
     dialect: Dialect,
@@ -117,8 +118,8 @@ pub(super) async fn migrate(db: &Db, schemas: &[Schema]) -> Result<(), DbError> 
     tx.commit().await
 }
 
-/// Replaces an "already exists" error with a clearer one. It means that the database has tables
-/// that no recorded step has created.
+/// Replaces an "already exists" error with a clearer one. Such an error means that the database has
+/// tables that no recorded migration step has created.
 fn explain_collision(error: DbError) -> DbError {
     match error {
         DbError::Invalid(cause) if cause.to_string().contains("already exists") => {

@@ -68,8 +68,8 @@ impl Sql {
         Self { fragments: vec![Fragment { sqlite, postgres, parameters: Vec::new() }] }
     }
 
-    /// Sets the parameter `:name` of the last part. If the value is invalid, the statement fails
-    /// when it runs.
+    /// Sets the parameter `:name` in the last part of the statement (`push` adds parts). If the
+    /// value is invalid, the statement fails when it runs.
     pub fn bind(mut self, name: &'static str, value: &(impl ToParameter + ?Sized)) -> Self {
         if let Some(fragment) = self.fragments.last_mut() {
             fragment.parameters.push((name, value.to_parameter()));
@@ -131,7 +131,7 @@ pub fn rows<T: ToRow>(rows: impl IntoIterator<Item = T>) -> Parameter {
 /// A type that can be a parameter. This includes every [`ToSql`] type, and the results of [`list`]
 /// and [`rows`].
 pub trait ToParameter {
-    /// Copies the value.
+    /// Copies the value into a `Parameter`.
     fn to_parameter(&self) -> Parameter;
 }
 
@@ -147,7 +147,7 @@ impl ToParameter for Parameter {
     }
 }
 
-/// A tuple of up to 12 values, as one of the [`rows`].
+/// A tuple of up to 12 values that can be passed to [`rows`] as one row.
 pub trait ToRow {
     /// The types of the columns.
     const TYPES: &'static [Type];

@@ -96,8 +96,8 @@ impl Tx {
         Ok(())
     }
 
-    /// Runs `hook` after a successful commit, even if the caller has been canceled by then. Use it
-    /// to invalidate a cache or to wake a worker. It must not block.
+    /// Runs `hook` after a successful commit, even if the caller has been canceled by then. Use a
+    /// hook to invalidate a cache or to wake a worker. The hook must not block.
     pub fn after_commit(&mut self, hook: impl FnOnce() + Send + 'static) {
         self.commands.send(Command::AfterCommit(Box::new(hook))).ok();
     }
@@ -133,8 +133,8 @@ impl Tx {
 
         match output.await {
             Ok(output) => Ok(output),
-            // The task has dropped the reply channel. As we have not committed, it must have ended
-            // with an error, so return that error.
+            // The transaction's task has dropped the reply channel. We have not committed, so the
+            // task must have ended with an error. Return that error.
             Err(_) => self.outcome.clone().await,
         }
     }

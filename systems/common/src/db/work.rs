@@ -1,8 +1,8 @@
 //! What a client does with a connection: one statement, or one transaction.
 //!
-//! The work runs in its own task, which holds the connection and the permit. If the caller drops
-//! its future, the running statement therefore still finishes, the transaction is rolled back, and
-//! the time for both is charged to the client.
+//! The work runs in its own task, which holds the connection and the bulkhead permit. So even if
+//! the caller drops its future, the running statement finishes and the transaction is rolled back.
+//! The time for both counts against the client's share of the database.
 
 use std::time::{Duration, Instant};
 
@@ -17,10 +17,10 @@ use super::connection::{Connection, idle_timeout};
 use super::{DbError, Output, Statement, metrics};
 use crate::client::Client;
 
-/// How long a client waits for its turn.
+/// The maximum time that a client waits for its turn to use a database connection.
 pub(super) const MAX_WAIT: Duration = Duration::from_secs(10);
 
-/// The result of work that has started.
+/// A future for the result of a statement or transaction that has started.
 pub(super) type Outcome = BoxFuture<'static, Result<Output, DbError>>;
 
 pub(super) type Hook = Box<dyn FnOnce() + Send>;
@@ -39,7 +39,8 @@ pub(super) enum Command {
     Commit,
 }
 
-/// Work that has run, but is not committed yet.
+/// The result of a statement or transaction that has run but is not committed yet, and the hooks to
+/// call after the commit.
 #[derive(Default)]
 pub(super) struct Finished {
     output: Output,
@@ -93,7 +94,7 @@ pub(super) fn turns(connections: u32) -> Bulkhead {
     Bulkhead::builder(connections).queue(4096, MAX_WAIT).build()
 }
 
-/// Waits for the turn of the current client.
+/// Waits until it is the current client's turn to use a database connection.
 pub(super) async fn take_turn(turns: &Bulkhead) -> Result<BulkheadPermit, DbError> {
     let started = Instant::now();
     let turn = match Client::current() {

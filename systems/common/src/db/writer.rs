@@ -3,10 +3,10 @@
 //! Clients take turns writing. A commit has to wait for the disk, so concurrent writes share one
 //! commit (group commit).
 //!
-//! A commit serves many clients, so it takes a turn of its own instead of being charged to one of
-//! them. Turns go to the client that has used the least time. A client that was charged for a disk
-//! stall would have to wait until every other client had used as much time: with 100 busy clients,
-//! a stall of 0.1 s would cost it 10 s.
+//! Turns go to the client that has used the least time. A commit serves many clients, so it takes a
+//! turn of its own instead of being charged to one of them. Otherwise, a client that was charged
+//! for a disk stall would have to wait until every other client had used as much time: with 100
+//! busy clients, a stall of 0.1 s would delay that client by 10 s.
 
 mod batch;
 mod slow;
@@ -34,8 +34,8 @@ pub(super) struct Writer {
     turns: Bulkhead,
     /// A handle to the same bulkhead as `turns`, with a higher priority, so that commits go first.
     commit_turns: Bulkhead,
-    /// The open transaction. Only the write whose turn it is, and commits that are due, wait for
-    /// this lock.
+    /// The open transaction. The only tasks that wait for this lock are the write that has the
+    /// current turn, and writes that are ready to commit.
     batch: tokio::sync::Mutex<Batch>,
     slow: Mutex<SlowClients>,
 }
@@ -92,8 +92,8 @@ impl Writer {
         let mut batch = self.batch.lock().await;
 
         // Commit the batch before a slow client's write begins. Otherwise, the finished writes in
-        // the batch would wait for the slow one, and would even be rolled back if SQLite
-        // interrupted it.
+        // the batch would wait for the slow write, and would even be rolled back if SQLite
+        // interrupted that write.
         let is_slow = self.slow.lock().contains(client.as_ref(), Instant::now());
         if is_slow {
             batch.commit().await;
@@ -116,8 +116,9 @@ impl Writer {
         Ok(result?.committed())
     }
 
-    /// Waits until the batch is committed. Leaves the commit to a later write, unless it `is_due`
-    /// or nobody has committed within `MAX_COMMIT_DELAY`.
+    /// Waits until the batch is committed. If `is_due` is set, commits the batch without delay.
+    /// Otherwise, gives a later write `MAX_COMMIT_DELAY` to commit the batch, and then commits it
+    /// here.
     async fn wait_for(
         &self,
         mut commit: oneshot::Receiver<Result<(), DbError>>,
@@ -127,8 +128,8 @@ impl Writer {
             if !is_due {
                 sleep(MAX_COMMIT_DELAY).await;
             }
-            // The turn only keeps the commit's time from being charged to a client, so commit even
-            // if the bulkhead refuses the turn.
+            // The commit takes a turn only so that its time is not charged to a client. So commit
+            // even if the bulkhead refuses the turn.
             let turn = self.commit_turns.acquire_async().await;
             (self.batch.lock().await, turn)
         };

@@ -1,4 +1,5 @@
-//! What a handler knows about its job, and how it says that the job has ended.
+//! The types through which a job handler learns about its current attempt, and reports success or
+//! failure.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -135,8 +136,8 @@ impl JobError {
         Self(Cause::Permanent(describe(&error.into())))
     }
 
-    /// Runs the job again after `delay`, without using up an attempt. Use it for `Retry-After`, or
-    /// an open breaker.
+    /// Runs the job again after `delay`, without using up an attempt. Use this when another service
+    /// responds with `Retry-After`, or its circuit breaker is open.
     pub fn postpone(delay: Duration) -> Self {
         Self(Cause::Postponed(delay))
     }
@@ -148,8 +149,9 @@ impl<E: Into<Error>> From<E> for JobError {
     }
 }
 
-/// Returns the error's message in a form that can be stored. It may quote another server's
-/// response, so this limits its length and removes NUL characters, which PostgreSQL cannot store.
+/// Returns the error's message in a form that can be stored. The message may quote another server's
+/// response, so it is cut to 2000 characters. NUL characters are removed, because PostgreSQL cannot
+/// store them.
 fn describe(error: &Error) -> String {
     error.to_string().chars().filter(|&character| character != '\0').take(2000).collect()
 }

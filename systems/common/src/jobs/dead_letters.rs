@@ -47,8 +47,8 @@ pub enum Dead<'a> {
 }
 
 impl Dead<'_> {
-    /// Returns the part of a `select`, starting at `from`, that finds the next `count` dead letters
-    /// after the id `after`.
+    /// Returns the `from` clause and the rest of a query that selects the next `count` dead letters
+    /// with ids greater than `after`.
     fn after(self, after: &str, count: usize) -> Sql {
         let mut select = sql!("from jobs where dead = 1 and id > :after", after);
 
@@ -94,7 +94,7 @@ impl Jobs {
         .await
     }
 
-    /// Deletes dead letters, and returns their number.
+    /// Deletes the selected dead letters, and returns how many were deleted.
     pub async fn delete_dead(&self, which: Dead<'_>) -> Result<u64, DbError> {
         self.change_dead(which, |ids| {
             sql!(

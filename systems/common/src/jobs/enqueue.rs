@@ -31,8 +31,8 @@ pub struct NewJob {
 }
 
 impl NewJob {
-    /// Creates a job that is due immediately, costs 1, and belongs to the [current
-    /// client](Client::current).
+    /// Creates a job that is due immediately, has a [`cost`](Self::cost) of 1, and belongs to the
+    /// [current client](Client::current).
     pub fn new<J: Job>(job: &J) -> Self {
         Self {
             queue: J::QUEUE,
@@ -51,8 +51,8 @@ impl NewJob {
         Self { owner: Some(owner), ..self }
     }
 
-    /// Sets the estimated work, at least 1, in any unit that the whole queue uses, such as
-    /// recipients or CPU seconds.
+    /// Sets an estimate of how much work the job is. Use the same unit for all jobs of a queue,
+    /// such as recipients or CPU seconds. A cost of 0 counts as 1.
     pub fn cost(self, cost: u32) -> Self {
         Self { cost: cost.max(1), ..self }
     }
@@ -62,8 +62,8 @@ impl NewJob {
         Self { delay, ..self }
     }
 
-    /// Like [`delay`](Self::delay), but takes the milliseconds since 1970 by the clock of this
-    /// node.
+    /// Like [`delay`](Self::delay), but takes the time at which the job is due, in milliseconds
+    /// since the Unix epoch according to this node's clock.
     pub fn at(self, due: i64) -> Self {
         self.delay(Duration::from_millis(due.saturating_sub(now()).try_into().unwrap_or(0)))
     }
@@ -74,9 +74,9 @@ impl NewJob {
         Self { ttl: Some(ttl), ..self }
     }
 
-    /// Sets a deduplication key. This job is dropped if the queue already has a job with the same
-    /// key whose first attempt has not begun. That attempt will see everything that this
-    /// transaction writes, so one job can handle many changes.
+    /// Sets a deduplication key. If the queue already has a job with the same key that has not
+    /// started its first attempt, the new job is dropped. The existing job will see everything that
+    /// your transaction writes, so one job can handle many changes.
     pub fn key(self, key: impl Into<String>) -> Self {
         Self { key: Some(key.into()), ..self }
     }
@@ -120,8 +120,8 @@ pub async fn enqueue_all(tx: &mut Tx, jobs: Vec<NewJob>) -> Result<(), DbError> 
     tx.execute(insert).await.map(drop)
 }
 
-/// Like [`enqueue_all`], but also runs the write that causes the jobs, [in the same round
-/// trip](Tx::execute_both).
+/// Like [`enqueue_all`], but also executes the statement `write` [in the same round
+/// trip](Tx::execute_both). Use it for the change that the jobs result from.
 ///
 /// # Errors
 ///

@@ -59,8 +59,8 @@ pub async fn claim_idempotency_key(
     Ok(Key::New)
 }
 
-/// Returns the result that [`claim_idempotency_key`] has stored for a key. Call it before you
-/// reject a request, because the request may be a retry of one that has succeeded.
+/// Returns the result that [`claim_idempotency_key`] has stored for a key. Call this function
+/// before you reject a request, because the request may be a retry of one that has succeeded.
 ///
 /// # Errors
 ///

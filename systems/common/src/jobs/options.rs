@@ -15,8 +15,8 @@ pub struct QueueOptions {
     pub workers: usize,
     /// The maximum number of one owner's jobs that can run concurrently across all nodes. By
     /// default, an owner can use all workers that nobody else needs. Set this if jobs take long,
-    /// because a running job is never preempted. It makes leasing more expensive: it then needs a
-    /// transaction, with one statement for each job.
+    /// because a running job is never preempted. With this limit, taking jobs from the queue is
+    /// more expensive, because that then needs a transaction with one statement for each job.
     pub max_per_owner: Option<u32>,
     /// The timeout for one attempt. The default is 30 seconds.
     pub timeout: Duration,
@@ -26,7 +26,8 @@ pub struct QueueOptions {
     pub lease: Duration,
     /// The delays after failed attempts. The default is 1, 5, 30, and then 300 seconds.
     pub backoff: Backoff,
-    /// The number of attempts before a job is dead. The default is 5.
+    /// The number of attempts after which a failing job is given up and marked as dead. The default
+    /// is 5.
     pub attempts: u32,
     /// How long running attempts can continue after the shutdown has begun. They are then canceled,
     /// and their jobs go back to the queue without using up an attempt. The default is 8 seconds,

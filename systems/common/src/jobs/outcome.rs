@@ -133,8 +133,8 @@ pub(super) async fn bury(db: &Db, attempt: &Attempt, reason: &str) -> Result<(),
     db.execute(update).await.map(drop)
 }
 
-/// Returns the statement that deletes the jobs whose leases are still valid. The statement returns
-/// their ids.
+/// Returns a statement that deletes the jobs of `attempts`, and returns the deleted ids. It skips
+/// any job whose lease the attempt no longer holds.
 pub(super) fn delete<'a>(attempts: impl Iterator<Item = &'a Attempt>) -> Sql {
     sql!(
         "with held(id, lease) as (values :rows)

@@ -1,10 +1,10 @@
 //! Chooses the jobs that run next, by self-clocked fair queueing (Golestani, 1994).
 //!
-//! Each waiting job gets a *turn*, which is its virtual finish time: the job's cost, plus its
-//! owner's last turn or the turn that the queue has reached, whichever is later. Workers lease the
-//! jobs with the lowest turns. As a result, owners get equal shares of the total cost, a new
-//! owner's jobs overtake the backlog of others, and an expensive job starts once the queue has done
-//! an equal amount of other work.
+//! Each waiting job gets a *turn*, which is its virtual finish time. The turn is the job's cost
+//! plus a starting point, which is the later of its owner's last turn and the turn that the queue
+//! has reached. Workers lease the jobs with the lowest turns. As a result, owners get equal shares
+//! of the total cost, a new owner's jobs overtake the backlog of others, and an expensive job
+//! starts once the queue has done an equal amount of other work.
 //!
 //! Turns are only assigned while there is a backlog. They are negative numbers, so that a single
 //! index sorts the jobs that have a turn first, and the others by their due time. Without a
@@ -98,7 +98,7 @@ impl<'a> Scheduler<'a> {
         Ok(jobs.into_iter().map(|job| self.attempt(job, token)).collect())
     }
 
-    /// Gives a turn to each job that is due.
+    /// Assigns turns to the due jobs that have none yet, up to 100,000 jobs per call.
     async fn give_turns(&mut self) -> Result<(), DbError> {
         let queue = self.queue;
         if let Some(turn) = self.reached {
@@ -112,8 +112,8 @@ impl<'a> Scheduler<'a> {
             self.reached = None;
         }
 
-        // Limit the number of rounds, so that the workers still get to lease jobs if new ones
-        // arrive faster than they get turns.
+        // Limit the number of statements. If new jobs arrive faster than this loop assigns turns to
+        // them, it would otherwise never end, and the workers could not lease any jobs.
         for _ in 0..50 {
             // Materialize `starts`, so that it is computed before the update begins. Otherwise,
             // each of its lookups would also scan the turns that the update has just written.
@@ -150,8 +150,8 @@ impl<'a> Scheduler<'a> {
         Ok(())
     }
 
-    /// Leases jobs one at a time, because each one may bring its owner to the limit of `max`
-    /// running jobs.
+    /// Leases up to `count` jobs without letting any owner have more than `max` running jobs. It
+    /// leases them one at a time, because each job may bring its owner to that limit.
     async fn take_within_limit(
         &self,
         token: i64,

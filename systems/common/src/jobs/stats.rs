@@ -28,13 +28,13 @@ static ATTEMPTS: LazyLock<Family<[(&str, &str); 2], Counter>> = LazyLock::new(Fa
 pub struct QueueStats {
     /// The name of the queue.
     pub queue: String,
-    /// The jobs that are not due yet, because of a delay or a backoff.
+    /// The number of jobs that are not due yet, because of a delay or a backoff.
     pub scheduled: u64,
-    /// The jobs that wait for a worker.
+    /// The number of jobs that are due and wait for a worker.
     pub waiting: u64,
-    /// The jobs that are leased.
+    /// The number of jobs that a worker has leased.
     pub running: u64,
-    /// The dead letters.
+    /// The number of dead letters, which are jobs that have failed for good.
     pub dead: u64,
     /// How long the oldest waiting job has been due.
     pub oldest_wait: Duration,

@@ -26,8 +26,8 @@ use crate::{Shutdown, disk};
 /// How often the worker polls if nothing wakes it, and how long it waits after a database error.
 const POLL: Duration = Duration::from_secs(1);
 
-/// The shortest time between two polls of a queue that was empty, so that a stream of jobs is
-/// leased in batches.
+/// The shortest time between two polls of a queue that was empty. This pause lets new jobs
+/// accumulate, so that they are leased in batches instead of one by one.
 const LINGER: Duration = Duration::from_millis(10);
 
 /// The largest number of jobs that one statement leases.

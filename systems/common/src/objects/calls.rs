@@ -18,21 +18,21 @@ use voussoir::breaker::{
 use super::{ObjectError, Result};
 use crate::client::Client;
 
-/// The number of calls that one client can run concurrently. The storage serves calls without
-/// regard to clients, so without this limit, one client's backlog would queue up there and delay
-/// everyone else.
+/// The number of calls that one client can run concurrently. The storage does not share its
+/// capacity fairly between our clients, so without this limit, one client's backlog would queue up
+/// in the storage and delay everyone else.
 pub(super) const CALLS_PER_CLIENT: u32 = 8;
 
-/// The number of clients that can use their whole share at the same time.
+/// The number of clients that can each run `CALLS_PER_CLIENT` calls at the same time.
 const CLIENTS: u32 = 128;
 
-/// The number of calls that can wait for a turn.
+/// The number of calls that can wait for a bulkhead permit.
 const QUEUE: u32 = 4096;
 
 /// The minimum time for which the storage is reported as down after a failure. If only some
 /// connections are dead, the next probe could succeed within a millisecond, and hide the fault from
-/// Prometheus. Infrequent scrapes can still miss it in `objects_up`, but it also shows in
-/// `objects_calls_total`.
+/// Prometheus. Infrequent scrapes can still miss the fault in `objects_up`, but
+/// `objects_calls_total` also records it.
 const MIN_DOWN: Duration = Duration::from_secs(2);
 
 type Labels<const N: usize> = [(&'static str, &'static str); N];
@@ -114,9 +114,9 @@ impl Calls {
         result
     }
 
-    /// Waits for the current client's turn. This wait happens outside the policy, so that one
-    /// client's backlog cannot cause timeouts that open the breaker. The node's own work, such as
-    /// the health check, never waits.
+    /// Waits for a bulkhead permit for the current client. This wait happens outside the policy, so
+    /// that one client's backlog cannot cause timeouts that open the breaker. Work that has no
+    /// client, such as the health check, never waits.
     async fn take_turn(&self) -> Result<Option<BulkheadPermit>> {
         let Some(client) = Client::current() else { return Ok(None) };
 

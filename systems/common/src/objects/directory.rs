@@ -12,8 +12,8 @@ use std::time::Duration;
 
 use super::{Layout, MARK};
 
-/// Deletes the objects and half-written files below a prefix, and then the directories that are
-/// empty.
+/// Deletes the objects and half-written files below `prefix` whose names fit `layout`, and then the
+/// directories that are empty.
 pub(super) fn delete_all(root: &Path, prefix: &str, layout: Layout) -> Result<()> {
     let _ = walk(root, prefix, &mut |name, file| {
         if layout.contains(final_name(name)) {
@@ -37,7 +37,8 @@ pub(super) fn delete_unfinished(root: &Path, layout: Layout, age: Duration) -> R
     Ok(())
 }
 
-/// Returns the name of any file other than the mark.
+/// Returns the name of some file below `root` other than the ownership marker `MARK`, or `None` if
+/// there is none.
 pub(super) fn any_file(root: &Path) -> Result<Option<String>> {
     let found = walk(root, "", &mut |name, _| {
         Ok(if final_name(name) == MARK {

@@ -79,8 +79,8 @@ impl Download {
 /// Returns headers that make browsers display images (except SVG), audio, and video, and download
 /// anything else as a file. It is safe to pass a content type that the uploader has chosen.
 pub fn safe_headers(content_type: &str) -> HeaderMap {
-    // Drop parameters and reject lists, because browsers would read `image/png;a=b,text/html` as
-    // HTML.
+    // Drop any parameters, and do not accept a comma-separated list of types. Browsers would read
+    // `image/png;a=b,text/html` as HTML.
     let essence = content_type.split(';').next().unwrap_or_default().trim().to_ascii_lowercase();
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"/.+-".contains(&byte);
     // Never send a script or stylesheet type. A page could load such an upload as code, even if it

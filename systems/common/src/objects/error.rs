@@ -20,7 +20,8 @@ pub enum ObjectError {
     /// written or deleted.
     #[error("{0:?} is not a name of this system's objects")]
     Foreign(String),
-    /// This database is a copy, so it must not delete or replace objects.
+    /// Another copy of this database owns the objects, so this copy must not delete or replace
+    /// them.
     #[error("another copy of this database owns the objects: see --take-over-objects")]
     NotOwner,
     /// The write would leave too little free space on the disk.
@@ -34,8 +35,8 @@ pub enum ObjectError {
     /// The disk or S3 did not respond within this time. A write may still be applied later.
     #[error("the object storage did not respond within {0:?}")]
     Timeout(Duration),
-    /// The disk or S3 failed, the circuit breaker is open, or the client has waited too long for
-    /// its turn.
+    /// The disk or S3 failed, the circuit breaker is open, or the request waited too long for a
+    /// free slot.
     #[error("cannot use the objects: {0}")]
     Unavailable(Arc<dyn std::error::Error + Send + Sync>),
 }

@@ -1,11 +1,12 @@
 //! The marker file (the *mark*) that says which database owns the objects.
 //!
 //! A system deletes the objects that its database does not refer to. That is only safe if a single
-//! database does it. A restored backup, for example, knows nothing about the objects that the live
-//! system has stored since, and would delete them.
+//! database decides what to delete. A restored backup, for example, knows nothing about the objects
+//! that the live system has stored since, and would delete them.
 //!
-//! The database also remembers its location. Otherwise, it would mistake an empty mount point for a
-//! new location, as on a first start.
+//! The database also remembers in which location its objects are stored. Otherwise, if the disk was
+//! not mounted, the system would mistake the empty mount point for a new location, as on a first
+//! start.
 
 use std::hash::{BuildHasher, RandomState};
 use std::io::{self, ErrorKind, Write};
@@ -23,7 +24,7 @@ use super::{ObjectError, Objects, Result, Shared, blocking, directory};
 use crate::Error;
 use crate::db::{Db, DbError, Identity, sql};
 
-/// The name of the mark. No method of [`Objects`] reads, lists, or changes it.
+/// The file name of the mark. Users of [`Objects`] cannot read, list, or change this file.
 pub const MARK: &str = ".owner.json";
 
 /// The value of `--take-over-objects` for a location without a mark.
@@ -31,15 +32,16 @@ const UNMARKED: &str = "unmarked";
 
 #[derive(Debug, Serialize, Deserialize)]
 struct Mark {
-    /// The value that `--take-over-objects` must have. It changes with each new owner, so the
-    /// option does no harm if someone leaves it in a script.
+    /// The value to pass to `--take-over-objects` to make another database the owner. The value
+    /// changes with each new owner, so the option does no harm if someone leaves it in a script.
     id: String,
     /// The random id by which the database knows this location. It stays the same if the objects
     /// are moved or restored.
     location: String,
     system: String,
     database: String,
-    /// `None` in a backup, whose objects belong to the first database that is restored with them.
+    /// The database that owns the objects. It is `None` in a backup: the first database that is
+    /// restored with the objects becomes their owner.
     owner: Option<Owner>,
 }
 
@@ -58,15 +60,16 @@ impl Mark {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Owner {
     epoch: String,
-    /// Where the database is. This distinguishes the original from a plain copy, which has the same
-    /// epoch.
+    /// Where the database is stored. This distinguishes the original from a copy that was not made
+    /// as a backup, and thus has the same `epoch`.
     place: String,
 }
 
 impl Owner {
     pub(super) fn new(database: &Identity, directory: Option<&Path>) -> Self {
-        // If the SQLite file is next to the objects directory, record only its file name. The two
-        // are moved and copied together, so a new path must not change the owner.
+        // If the SQLite file is next to the objects directory, record only the file's name. The
+        // file and the directory are moved and copied together, so a new path must not change the
+        // owner.
         let neighbors = directory.and_then(Path::parent);
         let relative = neighbors.and_then(|it| Path::new(&database.place).strip_prefix(it).ok());
         let place = match relative {
@@ -100,8 +103,9 @@ pub fn release_copy(directory: &Path) -> io::Result<()> {
 }
 
 impl Objects {
-    /// Marks the location as owned by this database, if that is allowed. Returns an error if the
-    /// database is not allowed to use the location at all.
+    /// Records this database as the owner in the location's mark, unless another copy of the
+    /// database owns the objects and `take_over` does not override that. Returns an error if this
+    /// database must not use the location at all.
     pub(super) async fn claim(&self, db: &Db, take_over: Option<&str>) -> Result<(), Error> {
         let Shared { layout, owner, .. } = &*self.0;
         let mut own = Mark {
@@ -180,7 +184,8 @@ impl Objects {
 
     /// Returns an error if the directory's mark is missing, which suggests that the disk is not
     /// mounted. A write would then go to the directory underneath the mount point, and would vanish
-    /// when the disk is mounted again.
+    /// when the disk is mounted again. Checks nothing if the objects are not in a local directory,
+    /// or if the mark is ignored (`owner` is `None`).
     pub(super) async fn check_mounted(&self) -> Result<()> {
         if self.0.directory.is_none() || self.0.owner.is_none() {
             return Ok(());
@@ -206,8 +211,8 @@ impl Objects {
             return Ok(());
         }
 
-        // Require the location to be completely empty. Even an object whose name fits the layout
-        // could belong to another installation.
+        // Require the location to be completely empty. Even an object that is named like one of
+        // ours could belong to another installation.
         let content = match self.0.directory.clone() {
             Some(root) => blocking(move || directory::any_file(&root)).await?,
             None => self.list("").try_next().await?.map(|entry| entry.name),
@@ -247,8 +252,8 @@ impl Objects {
     }
 }
 
-/// Returns an error if the database already has a location, unless the operator has passed
-/// `--take-over-objects unmarked` to choose a new one.
+/// Returns an error if the database has already recorded a location for its objects, unless the
+/// operator has passed `--take-over-objects unmarked` to choose a new location.
 pub(super) async fn check_new_location(
     db: &Db,
     system: &str,
@@ -269,9 +274,9 @@ async fn known_location(db: &Db, system: &str) -> Result<Option<String>, DbError
     db.optional(sql!("select location from object_locations where system = :system", system)).await
 }
 
-/// Stores the mark's location in the database, if it has no location yet or `may_move` is set.
-/// Returns the location that the database has afterward. If two nodes start concurrently with
-/// different locations, only one of them thus gets its own location back.
+/// Records the mark's location in the database, if the database has no location yet or `may_move`
+/// is set. Returns the location that is recorded afterward. So if two nodes start concurrently with
+/// different locations, one of them gets back the other's location, and can report the mismatch.
 async fn remember_location(db: &Db, mark: &Mark, may_move: bool) -> Result<String, DbError> {
     let Mark { system, location, .. } = mark;
     if !may_move && let Some(known) = known_location(db, system).await? {

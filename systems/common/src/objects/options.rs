@@ -25,8 +25,9 @@ pub struct Options {
     /// variables [default: in the data directory]
     #[arg(long, value_name = "URL")]
     pub objects: Option<String>,
-    /// Make this database the owner of the objects, which lets it delete those that it does not
-    /// refer to. To get the value, start without this option, and read the error or the log
+    /// Make this database the owner of the stored objects, which lets it delete the objects that it
+    /// does not refer to. To get the value, start without this option, and read the error or the
+    /// log
     #[arg(long, value_name = "MARK")]
     pub take_over_objects: Option<String>,
     /// Timeout for the storage to answer a call or to accept 8 MiB, such as 30s [default: 10s]
@@ -105,8 +106,9 @@ impl Options {
 }
 
 impl Objects {
-    /// Opens an existing directory or `s3://bucket/prefix` for a backup or a test. Ignores the
-    /// mark, so nothing keeps the caller from deleting the objects of others.
+    /// Opens an existing directory or `s3://bucket/prefix` for a backup or a test. Does not check
+    /// which database owns the location, so nothing keeps the caller from deleting another
+    /// database's objects.
     ///
     /// # Errors
     ///
@@ -133,10 +135,10 @@ fn connect_to_s3(url: &str) -> Result<Arc<dyn ObjectStore>, Error> {
         .with_bucket_name(bucket)
         .with_retry(RetryConfig { max_retries: 3, ..RetryConfig::default() })
         // Effectively turn off the HTTP client's own timeout, which would include the time that a
-        // slow viewer takes to read the body. `Calls` enforces the deadlines instead.
+        // slow client takes to download the body. `Calls` enforces the deadlines instead.
         .with_config(Client(ClientConfigKey::Timeout), "1day")
-        // Close idle connections soon. After a failover, they may all have gone silent, and each
-        // would make one call wait for its whole timeout.
+        // Close idle connections soon. After a failover, they may all be dead without having been
+        // closed, and each would make one call wait until it times out.
         .with_config(Client(ClientConfigKey::PoolIdleTimeout), "5s")
         .build()?;
     Ok(Arc::new(PrefixStore::new(bucket, Path::parse(prefix)?)))

@@ -115,8 +115,8 @@ async fn a_backlog_delays_only_its_own_client_and_does_not_count_as_an_outage() 
             Client::account("ada").scope(other)
         );
 
-        // Each call takes 3 s, so four rounds of calls start (at 0, 3, 6, and 9 s) before the 10 s
-        // wait for a turn times out.
+        // Each call takes 3 s, so four rounds of calls can start (at 0, 3, 6, and 9 s). The calls
+        // that are still queued after 10 s time out.
         let succeeded = results.iter().filter(|result| result.is_ok()).count();
         assert_eq!(succeeded, 4 * CALLS_PER_CLIENT as usize, "{operation}");
         assert_eq!(latency.as_secs(), LATENCY.as_secs(), "{operation}");

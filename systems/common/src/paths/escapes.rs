@@ -2,8 +2,8 @@
 
 use percent_encoding::percent_encode_byte;
 
-/// Decodes all escapes. Invalid UTF-8 stays escaped, because another round of decoding may complete
-/// it.
+/// Decodes all escapes. Bytes that are not valid UTF-8 stay escaped, because another round of
+/// decoding may turn them into a complete character.
 pub(super) fn decode(text: &str) -> String {
     into_text(decode_bytes(text, None))
 }
@@ -25,7 +25,8 @@ pub(super) fn decode_lossy(text: &str) -> String {
     String::from_utf8_lossy(&decode_bytes(text, None)).into_owned()
 }
 
-/// Also decodes `%u002F`, and overlong UTF-8 such as `%C0%AF`, like old versions of IIS and Java.
+/// Decodes escapes like old versions of IIS and Java, which also accept `%u002F`, and overlong
+/// UTF-8 such as `%C0%AF`.
 pub(super) fn decode_legacy(text: &str) -> String {
     let bytes = decode_bytes(text, None);
     let mut decoded = Vec::new();

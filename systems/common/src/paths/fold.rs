@@ -1,4 +1,6 @@
-//! Compares the segments of one reading of a path as leniently as any router does.
+//! Compares the segments of a path as leniently as any router does, for example by ignoring case.
+//! It works on one *reading* at a time, which is one way in which a server may decode and normalize
+//! the path.
 
 use std::borrow::Cow;
 use std::cell::OnceCell;
@@ -9,7 +11,7 @@ use super::budget::{Budget, Work};
 use super::escapes::decode_lossy;
 use super::readings::trim;
 
-/// One reading of a path, split at its slashes.
+/// One reading of a path (one way in which a server may interpret it), split at its slashes.
 #[derive(Debug)]
 pub struct FoldedPath<'a> {
     pub(super) segments: Vec<Segment<'a>>,
@@ -24,7 +26,8 @@ pub(super) struct Segment<'a> {
 }
 
 impl<'a> FoldedPath<'a> {
-    /// Splits a reading into segments, and keeps only the first `depth` of them.
+    /// Splits `reading`, which is a path as some server interprets it, into segments. Keeps only
+    /// the first `depth` segments.
     pub fn new(reading: &'a str, depth: usize, budget: &'a Budget) -> Self {
         let relative = reading.strip_prefix('/').unwrap_or(reading);
         let segments = relative.split_terminator('/').take(depth);
@@ -44,17 +47,19 @@ impl Segment<'_> {
     }
 
     pub(super) fn folds_to(&self, folded: &str) -> bool {
-        // Compare the leading ASCII letters first. Folding only changes their case, so this rules
-        // out most segments without folding them.
+        // Compare the leading ASCII letters first. `fold` only changes their case, so this cheap
+        // check rules out most segments without calling `fold`.
         let letters = self.text.bytes().take_while(u8::is_ascii_alphabetic);
         letters.zip(folded.bytes()).all(|(one, other)| one.eq_ignore_ascii_case(&other))
             && self.folded() == folded
     }
 }
 
-/// Returns the same string for all spellings of a segment that some router treats as equal.
+/// Normalizes a segment, so that two spellings give the same string if some router treats them as
+/// equal.
 ///
-/// If the budget runs out during the call, the result is meaningless.
+/// If `budget`, which limits the work for one path, runs out during the call, the result is
+/// meaningless.
 pub(super) fn fold<'a>(segment: &'a str, budget: &Budget) -> Cow<'a, str> {
     let is_folded = |byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-' | b'_');
     if segment.bytes().all(is_folded) {
@@ -78,8 +83,9 @@ pub(super) fn fold<'a>(segment: &'a str, budget: &Budget) -> Cow<'a, str> {
     without_leading_zeros(trimmed).to_owned().into()
 }
 
-/// Folds a character's case through both upper and lower case. Servers use either for comparisons,
-/// and only upper case makes `ſ` equal to `s`.
+/// Folds a character's case by converting it to upper case as well as to lower case. Servers may
+/// compare in either case, and some characters match in only one: `ſ` equals `s` only in upper
+/// case.
 fn fold_case(char: char) -> impl Iterator<Item = char> {
     // Lowercasing `İ` gives `i` and this combining dot. Remove the dot, because servers in a
     // Turkish locale read `İ` as a plain `i`.
@@ -89,15 +95,16 @@ fn fold_case(char: char) -> impl Iterator<Item = char> {
     upper.flat_map(char::to_lowercase).filter(|char| *char != DOT_ABOVE)
 }
 
-/// Converts a digit of any script to ASCII, because Flask's `<int:id>` accepts all of them. Unicode
-/// stores each script's digits consecutively, from 0 to 9, so a digit's value follows from the
-/// number of numerals before it.
+/// Converts a digit of any script to ASCII, because Flask's `<int:id>` accepts all such digits.
+/// Unicode stores each script's digits consecutively, from 0 to 9, so a digit's value is the number
+/// of numeric code points directly before it, modulo 10.
 fn to_ascii_digit(digit: char) -> char {
     if digit.is_ascii() || !digit.is_numeric() {
         return digit;
     }
-    // Look back at most 29 characters, to limit the work. That covers the longest run of numerals
-    // that ends with digits (Brahmi's, with 30). Some other runs have over 100.
+    // Look back at most 29 code points, to limit the work. That is enough for decimal digits: the
+    // longest run of numeric code points that ends with digits is Brahmi's, with 30. Some runs of
+    // other numerals have over 100 code points.
     let value = ('\0'..digit).rev().take(29).take_while(|char| char.is_numeric()).count() % 10;
     char::from(b'0' + value as u8)
 }

@@ -93,23 +93,25 @@ const ESCAPED: &AsciiSet = &CONTROLS
     .add(b'{')
     .add(b'}');
 
-/// Which servers would consider a path to match a pattern.
+/// How well a path matches a pattern. Servers parse paths differently, so a path can match on some
+/// servers but not on others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Match {
-    /// No server.
+    /// The path matches on no server.
     Never,
-    /// Only lenient servers, for example those that ignore case or a trailing slash.
+    /// The path matches only on lenient servers, for example those that ignore case or a trailing
+    /// slash.
     Possible,
-    /// All servers.
+    /// The path matches on all servers.
     Certain,
 }
 
 impl PathPattern {
-    /// Returns whether the pattern matches `path`, after normalizing it as in RFC 3986 §6.2.2 and
-    /// removing empty segments.
+    /// Returns whether the pattern matches `path`. The path is first normalized as in RFC 3986
+    /// §6.2.2, and its empty segments are removed.
     ///
-    /// This suits a router. To guard another server, also try the other
-    /// [readings](super::readings()) of the path.
+    /// This is enough for routing. To protect a path on another server, also check the other [ways
+    /// in which a server could read](super::readings()) the path.
     pub fn matches(&self, path: &str) -> bool {
         if self.is_open && self.segments.is_empty() {
             return true;
@@ -123,7 +125,7 @@ impl PathPattern {
             })
     }
 
-    /// Compares the pattern with one reading of a path.
+    /// Compares the pattern with one interpretation of a path, as returned by `readings`.
     pub fn compare(&self, path: &FoldedPath<'_>) -> Match {
         if !self.fits_length(path.segments.len()) {
             return Match::Never;
@@ -141,7 +143,8 @@ impl PathPattern {
         weakest
     }
 
-    /// Returns the folded value of `{name}`.
+    /// Returns the segment of `path` at the position of `{name}`, normalized so that equivalent
+    /// spellings, such as `Ada` and `%61da`, give the same string.
     pub fn named_segment<'p>(&self, path: &'p FoldedPath<'_>, name: &str) -> Option<&'p str> {
         Some(path.segments.get(self.position(name)?)?.folded())
     }
@@ -161,7 +164,7 @@ impl PathPattern {
             .position(|segment| matches!(segment, PatternSegment::Named(found) if found == name))
     }
 
-    /// Returns the number of segments.
+    /// Returns the number of segments, not counting a final `*`.
     pub fn depth(&self) -> usize {
         self.segments.len()
     }
@@ -301,8 +304,8 @@ impl FromStr for PathPattern {
     }
 }
 
-/// Parses a segment that follows the `previous` ones. On failure, returns the offset of the wrong
-/// byte, and what was expected.
+/// Parses one segment of a pattern. `previous` has the segments before it. On failure, returns the
+/// offset of the invalid byte, and what was expected there.
 fn segment(
     part: &str,
     previous: &[PatternSegment],

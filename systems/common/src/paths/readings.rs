@@ -16,8 +16,8 @@ use super::budget::Budget;
 use super::budget::Work::{Rewrite, Scan};
 use super::escapes;
 
-/// The maximum number of other readings of one path. For comparison, a path that contains an
-/// escaped URL with a query has about 20.
+/// The maximum number of readings (interpretations) of a path, not counting the path itself. For
+/// comparison, a path that contains an escaped URL with a query has about 20.
 const MAX_READINGS: usize = 64;
 
 /// Returns the paths that servers may see in `path`, starting with `path` itself.
@@ -51,7 +51,8 @@ pub fn readings_within<'a>(
     Some(iter::once(path.into()).chain(others.into_iter().map(Cow::Owned)))
 }
 
-/// Returns `true` only if no step can change the path. This is the fast path for most requests.
+/// Returns `true` only if no decoding or normalization step can change the path. This is the fast
+/// path for most requests.
 fn is_plain(path: &str) -> bool {
     let mut previous = 0;
     path.bytes().all(|byte| {
@@ -94,7 +95,8 @@ fn decodings(path: &str, budget: &Budget) -> Option<Vec<String>> {
         return Some(found);
     }
 
-    // WSGI, nginx, and Go decode the whole path, and others decode each segment.
+    // WSGI, nginx, and Go decode the whole path, including `%2F`. Other servers decode each segment
+    // separately, which `decode_except_slashes` imitates below.
     if let Some(decoded) = escapes::decode_well_formed(budget.spend(Scan, path)?) {
         found.push(decoded);
     } else {
@@ -108,7 +110,8 @@ fn decodings(path: &str, budget: &Budget) -> Option<Vec<String>> {
     Some(found)
 }
 
-/// Returns the result of each step other than decoding, or `None` if the budget runs out.
+/// Applies each normalization step other than percent-decoding to `path` separately, and returns
+/// the results. Returns `None` if the budget runs out.
 fn normalizations(path: &str, budget: &Budget) -> Option<Vec<String>> {
     let mut found = Vec::new();
 
@@ -127,8 +130,8 @@ fn normalizations(path: &str, budget: &Budget) -> Option<Vec<String>> {
         found.push(remove_parameters(budget.spend(Scan, path)?));
     }
     // Also cut the path off at each of these characters. Some routers treat `;` as the start of the
-    // query. The others can end the path if a proxy decodes it, and the next server parses it
-    // again.
+    // query. `?`, `#`, and NUL can end the path if a proxy decodes their escapes, and the next
+    // server parses the decoded path.
     for end in *b";?#\0" {
         found.extend(memchr(end, path.as_bytes()).map(|at| path[..at].to_owned()));
     }
@@ -164,8 +167,8 @@ fn normalize_unicode(path: &str, budget: &Budget) -> Option<String> {
     let mut normalized = String::new();
     let mut rest = path;
     while let Some(first) = rest.bytes().position(|byte| !byte.is_ascii()) {
-        // Include the ASCII character before the run, because a combining accent could attach to
-        // it.
+        // Include the ASCII character before the non-ASCII run, because a combining accent could
+        // attach to that character.
         let start = first.saturating_sub(1);
         let end = first + rest[first..].bytes().take_while(|byte| !byte.is_ascii()).count();
         let run = budget.spend(Rewrite, &rest[start..end])?;
@@ -186,7 +189,8 @@ fn is_ignored(char: char) -> bool {
     char.is_control() || matches!(char, '\u{FEFF}' | '\u{FFFD}')
 }
 
-/// Returns `false` only if [`trim`] changes no segment.
+/// Returns whether [`trim`] might change a segment of `path`. A result of `false` is always
+/// correct.
 fn can_trim(path: &str) -> bool {
     let is_trimmed = |(at, char): (usize, char)| {
         let is_outer =
@@ -225,7 +229,7 @@ fn trim_segments(path: &str) -> String {
     kept + rest
 }
 
-/// Drops the parameters of each segment, as Tomcat does.
+/// Removes the `;parameters` from each segment, as Tomcat does: `/a;x=1/b` becomes `/a/b`.
 fn remove_parameters(path: &str) -> String {
     let mut kept = String::with_capacity(path.len());
     let mut rest = path;

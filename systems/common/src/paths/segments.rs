@@ -18,7 +18,7 @@ pub(super) fn split(path: &str) -> Vec<&str> {
     segments
 }
 
-/// Returns whether the decoded segment is `dots`.
+/// Returns whether `segment` equals `dots` (`.` or `..`) after percent-decoding.
 pub(super) fn is_dots(segment: &str, dots: &[u8]) -> bool {
     segment.starts_with(['.', '%']) && decoded(segment).eq(dots.iter().copied())
 }

@@ -12,9 +12,9 @@ use super::{Kind, Middleware, RouteLimits};
 /// A handler for one method, and its limits. Create it with [`get`], [`post`], or a similar
 /// function.
 ///
-/// By default, a route costs 1, takes bodies of up to 256 KiB, and must respond within 30 s. The
-/// server reads the whole body before it calls the handler, so a slow client cannot occupy a
-/// handler.
+/// By default, a request costs 1 token of its client's rate limit, can have a body of up to 256
+/// KiB, and must get its response within 30 s. The server reads the whole body before it calls the
+/// handler, so a slow client cannot occupy a handler.
 #[derive(Clone, Debug)]
 #[must_use]
 pub struct Route<S = ()> {
@@ -75,8 +75,9 @@ impl<S: Clone + Send + Sync + 'static> Route<S> {
         self
     }
 
-    /// Sets the timeout for the response headers. After it, the handler is canceled, and the client
-    /// gets status 503. The time for receiving the request body does not count.
+    /// Sets how long the handler has to produce the response headers. When that time is up, the
+    /// handler is canceled, and the client gets status 503. The time for receiving the request body
+    /// does not count.
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.limits.timeout = timeout;
         self
@@ -85,24 +86,26 @@ impl<S: Clone + Send + Sync + 'static> Route<S> {
     /// Marks the route as an upload or a download, whose duration depends on the client's speed.
     /// The handler gets the body as a stream.
     ///
-    /// Transfers have their own share, and do not count toward the limit on running handlers. The
-    /// handler must therefore limit its own memory usage.
+    /// Transfers have their own concurrency limit for each client, and do not count toward the
+    /// limit on running handlers. The handler must therefore limit its own memory usage.
     pub fn transfer(self) -> Self {
         self.kind(Kind::Transfer)
     }
 
     /// Marks a long-lived request: server-sent events, a WebSocket, or a long poll. Streams have
-    /// their own share, and do not count toward the service level objective. The handler gets the
-    /// body as a stream, and is canceled when its client disconnects.
+    /// their own concurrency limit for each client, and do not count toward the service level
+    /// objective. The handler gets the body as a stream, and is canceled when its client
+    /// disconnects.
     ///
-    /// After an upgrade, the request keeps its permit until the handler drops the socket. The
-    /// handler should drop it when [`draining`](crate::Shutdown::draining) is canceled.
+    /// After a WebSocket upgrade, the request counts toward that limit until the handler drops the
+    /// socket. The handler should drop the socket when [`draining`](crate::Shutdown::draining) is
+    /// canceled.
     pub fn stream(self) -> Self {
         self.kind(Kind::Stream)
     }
 
-    /// Replaces the server's bulkhead for running handlers with this middleware, which must give
-    /// each client a share. The other limits of the server still apply.
+    /// Replaces the server's bulkhead for running handlers with this middleware, which must keep
+    /// any one client from taking all of the capacity. The other limits of the server still apply.
     pub fn bulkhead(mut self, layer: impl Middleware) -> Self {
         self.limits.has_own_bulkhead = true;
         self.layer(layer)
@@ -125,8 +128,9 @@ impl<S: Clone + Send + Sync + 'static> Route<S> {
     }
 
     /// Marks the route as one that users need to recover their account. Requests with verified
-    /// credentials or a device cookie then get a separate share, which neither anonymous clients on
-    /// the same network nor a thief on another network can use up.
+    /// credentials or a device cookie then get a separate rate limit and concurrency limit.
+    /// Anonymous clients on the same network cannot use these up, and neither can a thief on
+    /// another network.
     #[cfg(feature = "accounts")]
     pub(crate) fn recovery(mut self) -> Self {
         self.limits.is_recovery = true;

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 /// The path under which a fallback is listed.
 pub(super) const FALLBACK: &str = "*";
 
-/// The kind of a route, which determines the share that its requests use.
+/// The kind of a route, which determines which of the server's limits apply to its requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
     Request,
@@ -40,8 +40,8 @@ pub(crate) struct RouteLimits {
     pub(crate) timeout: Duration,
     /// Whether users need this route to recover their account, or to sign in during an attack.
     pub(crate) is_recovery: bool,
-    /// Whether the route's own middleware limits its running handlers, in place of the server's
-    /// bulkhead.
+    /// Whether the route has its own middleware to limit concurrent handlers, which replaces the
+    /// server's bulkhead.
     pub(crate) has_own_bulkhead: bool,
 }
 
@@ -74,7 +74,8 @@ impl Table {
         self.paths.entry(path.to_owned()).or_default().push((method, limits));
     }
 
-    /// Adds the routes of another table below a prefix, with the paths that axum gives them.
+    /// Adds the routes of `other` below `prefix`, joining the paths in the same way as axum's
+    /// `nest`.
     pub(super) fn extend(&mut self, prefix: &str, other: Self) {
         self.has_unlisted_routes |= other.has_unlisted_routes;
 
@@ -88,8 +89,8 @@ impl Table {
         }
     }
 
-    /// Returns the limits of the route that axum chooses, or the default limits if the route is not
-    /// listed.
+    /// Returns the limits of the route that axum uses for this method and path, or the default
+    /// limits if that route is not in the table.
     pub(crate) fn find(&self, method: &Method, matched_path: Option<&str>) -> RouteLimits {
         let methods = matched_path.and_then(|path| self.paths.get(path));
         let methods = methods.map_or(&[][..], Vec::as_slice);

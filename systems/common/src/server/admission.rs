@@ -1,5 +1,5 @@
-//! Admission control: the middleware around all routes, which takes a request through the limits to
-//! its handler.
+//! Admission control: the middleware around all routes, which applies the limits to a request and
+//! then calls the handler.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -51,8 +51,8 @@ pub(super) async fn respond(
     let info = admission.clients.identify(&request, route);
     let metrics = admission.metrics.as_ref().zip(path).filter(|_| route.kind != Kind::Monitoring);
 
-    // Do not count rate-limited requests toward the objective, or any client could use up the error
-    // budget.
+    // Do not count rate-limited requests toward the service level objective, or any client could
+    // use up the error budget.
     if let Err(rejection) = admission.shares.check_rate(&info, route) {
         let response = admission.reject(rejection);
         if let Some((metrics, path)) = metrics {
@@ -101,9 +101,9 @@ impl Admission {
         let (mut parts, body) = request.into_parts();
         let body = match route.kind {
             Kind::Request => body::buffered(body, route, &deadline).await?,
-            // Do not buffer the body for the other kinds. Transfers stream it, and streams and
-            // health checks do not need it, so an unfinished body must not hold on to memory or to
-            // their permits.
+            // Do not buffer the body for the other kinds of route. A transfer streams its body.
+            // Streams and health checks do not need theirs, and buffering would let an unfinished
+            // body tie up memory and a permit.
             _ => body::bounded(body, route, &deadline),
         };
         let running = deadline.run(self.shares.run(&info, route)).await??;
@@ -126,8 +126,9 @@ impl Admission {
         }
     }
 
-    /// Runs `work` in its own task. hyper cancels a request whose client disconnects, which would
-    /// release the permits while the queries and threads of the handler continue.
+    /// Runs `work` in a separate task. Otherwise, hyper would cancel `work` when the client
+    /// disconnects, which would release the permits while the handler's queries and threads are
+    /// still running.
     async fn run_to_completion(
         &self,
         work: impl Future<Output = Result<Response, Rejection>> + Send + 'static,
@@ -150,7 +151,7 @@ impl Admission {
     }
 }
 
-/// Calls the handler, with the trace and the client of the request.
+/// Calls the handler, with the request's trace and client set as the current ones.
 async fn handle(
     request: Request,
     next: Next,

@@ -1,5 +1,5 @@
-//! Bounds the size and the time of a request body, and keeps the time spent waiting for the client
-//! out of the request's deadline.
+//! Limits the size of a request body and the time that it may take to arrive. Time spent waiting
+//! for the client does not count toward the request's deadline.
 //!
 //! If a body arrives too slowly, its stream ends with an error, but the handler keeps running. This
 //! lets a resumable upload keep the data that has arrived.
@@ -23,8 +23,8 @@ use crate::routes::RouteLimits;
 /// The longest that a client can pause while it sends a body.
 const MAX_PAUSE: Duration = Duration::from_secs(30);
 
-/// The minimum average transfer rate, in bytes per second. It can be this low, because a slow body
-/// only uses up its own client's share.
+/// The minimum average transfer rate, in bytes per second. Such a low rate is safe, because a slow
+/// upload only occupies one of its own client's permits.
 const MIN_SPEED: f64 = 1024.0;
 
 /// The deadline of a request, which is extended while the request's body is arriving. Clones share
@@ -52,9 +52,9 @@ impl Deadline {
     pub(super) async fn run<T>(&self, work: impl Future<Output = T>) -> Result<T, Rejection> {
         let mut work = std::pin::pin!(work);
         loop {
-            // Recompute the remaining time after each wait, because the body may have moved the
-            // deadline. No wait overshoots the deadline, because the body never moves it to less
-            // than a whole timeout from now.
+            // Recompute the remaining time after each wait, because reading the request body may
+            // have moved the deadline. A wait cannot overshoot the new deadline, which is always at
+            // least `self.timeout` after the moment of the move.
             let left = self.timeout.saturating_sub(self.start().elapsed());
             if left.is_zero() {
                 let error = format_args!("no response within {:?}", self.timeout);
@@ -267,8 +267,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_slow_but_steady_upload_does_not_count_toward_the_deadline() {
-        // 9,375 bytes per second are a quarter of 300 kbit/s. The body takes 100 s, and the handler
-        // then has the full 30 s.
+        // The client sends 9,375 bytes per second (75 kbit/s). The body takes 100 s, and the
+        // handler then still has the full 30 s.
         assert_eq!(upload(paced_body(9375, false), 29).await, (Some(937_500), None, 129));
         assert_eq!(upload(paced_body(9375, false), 31).await, (None, Some(Reason::Deadline), 130));
     }

@@ -11,7 +11,7 @@
 //! network cannot use up that share, nor can a thief on another network, and creating more
 //! credentials does not create more shares.
 //!
-//! | Tie | Request | Why not use the account's share? |
+//! | Kind of share | Request | Why not use the account's share? |
 //! |---|---|---|
 //! | `returning` | has credentials that were verified, but not recently | they may have been revoked since |
 //! | `recovery` | has verified credentials, and signs in, revokes, or changes the password | someone with a stolen token could use it up |
@@ -38,15 +38,16 @@ use crate::routes::RouteLimits;
 /// The headers that can authenticate an account.
 const CREDENTIALS: [HeaderName; 3] = [AUTHORIZATION, COOKIE, HeaderName::from_static("x-api-key")];
 
-/// How long credentials count against their account after they were last verified.
+/// How long a verification stays fresh. During that time, requests with the same credentials count
+/// against the account's rate limit.
 const FRESH_FOR: Duration = Duration::from_secs(10);
 
 /// How long verified credentials are remembered. During that time, requests with these credentials
 /// do not count against the share of anonymous clients on the same network.
 const REMEMBERED_FOR: Duration = Duration::from_secs(7 * 24 * 3600);
 
-/// A function that returns the account that a request's browser has signed in to before. It must
-/// not query the database.
+/// A function that returns the account to which the requesting browser has signed in before, if
+/// any. The function must not query the database.
 pub(super) type KnownBrowser = Box<dyn Fn(&HeaderMap) -> Option<String> + Send + Sync>;
 
 /// An extractor for information about the client that sent a request. Cloning is cheap.
@@ -69,7 +70,7 @@ struct Identity {
     is_service: bool,
 }
 
-/// The account that credentials have authenticated, and when.
+/// A record of verified credentials: the account that they belong to, and when they were verified.
 #[derive(Clone)]
 struct Verified {
     account: Arc<str>,
@@ -96,8 +97,8 @@ impl ClientInfo {
         &self.0.network
     }
 
-    /// Returns the client whose share the request uses. Never use it for authorization, because the
-    /// credentials may have been revoked since they were verified.
+    /// Returns the client whose rate limit the request counts against. Never use this client for
+    /// authorization, because the credentials may have been revoked since they were verified.
     pub fn client(&self) -> &Client {
         &self.0.identity.client
     }
@@ -107,10 +108,10 @@ impl ClientInfo {
         cookies(&self.0.cookies).find_map(|(found, value)| (found == name).then_some(value))
     }
 
-    /// Records that `Authorization`, `Cookie`, or `X-Api-Key` has authenticated an account. For
-    /// 10 s, requests with the same values count against that account instead of their network. For
-    /// a week, they still do not share the limits of anonymous clients. The extractor `Account`
-    /// calls it for you.
+    /// Records that `Authorization`, `Cookie`, or `X-Api-Key` has authenticated an account. For 10
+    /// s, requests with the same header values count against that account instead of their network.
+    /// After that, for up to a week, they get a limit that is separate from that of anonymous
+    /// clients. The `Account` extractor calls this method for you.
     ///
     /// Do not call it for a secret that came in the body or the URI, because other users may send
     /// the same headers, and would count against this account.
@@ -123,8 +124,8 @@ impl ClientInfo {
         self.remember(account, true);
     }
 
-    /// Records that the credentials are not valid, so that a revoked token cannot use up the share
-    /// of its account.
+    /// Records that the request's credentials are not valid, so that requests with a revoked token
+    /// no longer count against the account's rate limit.
     pub fn rejected(&self) {
         if let Some((fingerprint, verified)) = &self.0.credentials {
             verified.remove(fingerprint);
@@ -169,7 +170,8 @@ pub(super) struct Clients {
     /// The hasher for fingerprints. Its seed is secret, so that a client cannot craft credentials
     /// with another client's fingerprint.
     hasher: RandomState,
-    /// The rate limit for the warning about unknown proxies, which any client can trigger.
+    /// Limits how often we log the warning about unknown proxies, because any client can trigger
+    /// that warning.
     warnings: RateLimiter,
 }
 

@@ -1,4 +1,4 @@
-//! Accepts connections, and shares them fairly between networks.
+//! Accepts connections, and shares the connection limit fairly between client networks.
 
 use std::io::Write;
 use std::net::{IpAddr, SocketAddr};
@@ -40,9 +40,9 @@ impl Protocol {
 
 /// A fair bulkhead for connections. Listeners that use clones of it share one limit.
 ///
-/// It raises the process's open file limit, which is often only 1,024, and allows at most half that
-/// many connections. Clients therefore cannot keep the system from opening its own files. A trusted
-/// proxy represents many clients, so it can use all connections.
+/// It raises the process's open file limit, which is often only 1,024, and allows connections to
+/// use at most half of the raised limit. Clients therefore cannot keep the system from opening its
+/// own files. A trusted proxy represents many clients, so such a proxy can use all connections.
 #[derive(Clone)]
 #[allow(missing_debug_implementations)]
 pub struct Connections {
@@ -106,7 +106,7 @@ impl Connections {
         while let Some(accepted) = shutdown.draining.run_until_cancelled(next()).await {
             let (stream, peer) = match accepted {
                 Ok(accepted) => accepted,
-                // Usually, there are too many open files. Wait until other connections are closed.
+                // The usual cause is too many open files, so wait for other connections to close.
                 Err(error) => {
                     tracing::warn!(%error, "cannot accept a connection");
                     tokio::time::sleep(Duration::from_millis(100)).await;
@@ -141,7 +141,7 @@ impl Connections {
     }
 }
 
-/// Returns half of the limit of open files.
+/// Raises the open file limit as far as possible, and returns half of it.
 pub(super) fn max_connections() -> u32 {
     let files = rlimit::increase_nofile_limit(u64::MAX).unwrap_or(1024);
     u32::try_from(files / 2).unwrap_or(u32::MAX)

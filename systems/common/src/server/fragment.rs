@@ -14,8 +14,8 @@ use parking_lot::Mutex;
 #[derive(Clone, Copy)]
 pub(super) struct HadFragment;
 
-/// Holds the latest request line of a connection that had a fragment, up to its `#`. Clones share
-/// it.
+/// Holds a connection's latest request line that contained a fragment, cut off before the `#`.
+/// Clones share the stored line.
 #[derive(Clone, Default)]
 pub(super) struct FragmentDetector(Arc<Mutex<Option<Vec<u8>>>>);
 
@@ -34,8 +34,9 @@ impl FragmentDetector {
         }
     }
 
-    /// Adds [`HadFragment`] to the request if the recorded line is its request line. They are
-    /// compared because the line could also have come from a body.
+    /// Adds [`HadFragment`] to the request if its method and target match the recorded line. The
+    /// comparison is needed because `inspect` may have recorded part of a body that only looks like
+    /// a request line.
     pub(super) fn mark<B>(&self, request: &mut Request<B>) {
         let Some(line) = self.0.lock().take() else { return };
         if line == format!("{} {}", request.method(), request.uri()).as_bytes() {
@@ -49,7 +50,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_request_whose_line_had_a_fragment_is_marked() {
+    fn a_request_is_marked_only_if_its_own_request_line_had_a_url_fragment() {
         for (read, is_marked) in [
             ("DELETE /a/#b HTTP/1.1\r\n", true),
             ("DELETE /a/ HTTP/1.1\r\nx: #b", false),

@@ -30,7 +30,8 @@ const HEAD_TIMEOUT: Duration = Duration::from_secs(10);
 /// server closes the connection first.
 const PROXY_HEAD_TIMEOUT: Duration = Duration::from_secs(130);
 
-/// The largest read buffer. hyper's default of 400 kB would let one network hold 400 MB.
+/// The maximum size of a connection's read buffer. With hyper's default of 400 kB, the connections
+/// from one client network could hold 400 MB.
 const MAX_BUFFER: usize = 32 << 10;
 
 #[derive(Clone)]
@@ -82,8 +83,8 @@ impl Http1 {
         let finish = UpgradeableConnection::graceful_shutdown;
         self.shutdown.clone().run_connection(connection, finish).await;
 
-        // Wait until the stream is dropped and comes back to us. After an upgrade, it outlives
-        // hyper's connection.
+        // Wait until the stream's wrapper is dropped, which sends the stream back through
+        // `returned`. After a protocol upgrade, the stream outlives hyper's connection.
         let Some(Ok(stream)) = self.shutdown.canceled.run_until_cancelled(returned).await else {
             return;
         };

@@ -15,7 +15,8 @@ use tokio::net::TcpStream;
 use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
 
-/// How long a client may keep sending, as in nginx.
+/// How long a client may keep sending after the server has begun to close the connection. nginx has
+/// the same limit.
 const MAX_TIME: Duration = Duration::from_secs(30);
 
 /// How long a client can be silent before we assume that it has nothing more to send.
@@ -43,8 +44,8 @@ pub(super) async fn close(mut stream: TcpStream) {
     let _ = timeout(MAX_TIME, discard_all).await;
 }
 
-/// Reads and discards one chunk. The buffer is on the stack of this synchronous function, so that a
-/// waiting connection does not hold one.
+/// Reads and discards one chunk. This is a separate, synchronous function so that the buffer is on
+/// the stack, and a waiting connection does not hold a buffer.
 #[expect(clippy::large_stack_arrays)]
 fn discard_chunk(stream: &TcpStream) -> io::Result<usize> {
     stream.try_read(&mut [0; CHUNK])

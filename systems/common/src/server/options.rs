@@ -11,15 +11,16 @@ const CLIENT_RATE: &str = "200/s burst 1000";
 /// The default rate limit for service accounts, which is higher because a service acts for many
 /// users.
 const SERVICE_RATE: &str = "5000/s";
-/// The default number of running handlers per client. It is more than a browser's 6 connections,
-/// but too few for one client to keep all cores busy for long.
+/// The default number of requests that one client can have running at once. It is more than a
+/// browser's 6 connections, but too few for one client to keep all cores busy for long.
 const CLIENT_REQUESTS: u16 = 8;
 /// The default limits for streams and (below) for connections. They allow one stream and four
 /// connections for each user in a large office.
 const CLIENT_STREAMS: u32 = 256;
 const CLIENT_CONNECTIONS: u32 = 1024;
 
-/// The limits of each client, which is a verified account or else a network.
+/// The limits that apply to each client. A client is a verified account, or, for a request without
+/// one, the network that the request comes from.
 #[derive(Clone, Debug, clap::Args)]
 #[group(skip)]
 pub struct ServerOptions {
@@ -80,7 +81,8 @@ impl Default for ServerOptions {
     }
 }
 
-/// Reads a network of trusted proxies. Rejects one that contains every address.
+/// Parses the network of a trusted proxy. Rejects a network that contains every address, such as
+/// `0.0.0.0/0`.
 fn proxy_network(text: &str) -> Result<Network, ConfigError> {
     let network: Network = text.parse()?;
     if network.to_string().ends_with("/0") {

@@ -14,7 +14,7 @@ pub(super) enum Reason {
     Head,
     Requests,
     Streams,
-    /// The client is within its share, but the server is at capacity (load shedding).
+    /// The client is within its own limits, but the server is at capacity (load shedding).
     Overload,
     Body,
     SlowBody,

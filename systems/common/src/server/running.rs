@@ -1,4 +1,4 @@
-//! A system between its start and its stop.
+//! The handle of a running system, with which you can stop it.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -49,7 +49,8 @@ impl Running {
         self
     }
 
-    /// Registers the system at a gateway, if the options name one. Returns after the first attempt.
+    /// Registers the system with a gateway, if the options name one. Returns after the first
+    /// attempt, and keeps trying in the background if that attempt fails.
     pub async fn register(self, options: Registration) -> Self {
         let leave = options.start(self.address).await.map(FutureExt::boxed);
         Self { leave, ..self }

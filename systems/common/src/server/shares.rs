@@ -1,4 +1,5 @@
-//! The rate limits and the fair bulkheads, in which each client has a share.
+//! The server's per-client rate limits, and the bulkheads that limit each client's share of the
+//! concurrent requests.
 
 use std::time::Duration;
 
@@ -12,8 +13,8 @@ use super::{ClientInfo, ServerOptions};
 use crate::routes::{Kind, RouteLimits};
 use crate::{Problem, problem};
 
-/// The maximum wait for a permit. Even if a request waits this long for both of its permits, its
-/// handler still has a third of the default deadline.
+/// The maximum wait for a permit. Even if a request waits this long for both its `open` and its
+/// `running` permit, the handler still has a third of the default deadline.
 const MAX_WAIT: Duration = Duration::from_secs(10);
 
 /// The number of requests that can wait in each bulkhead's queue. If the queue overflows, a request
@@ -27,8 +28,8 @@ pub(super) struct Shares {
     /// Limits the open requests, from their headers until the last byte of their response. This
     /// bounds memory usage.
     open: Bulkhead,
-    /// Like `open`, but for transfers. They can take hours, so other requests must not queue behind
-    /// them.
+    /// Like `open`, but for routes that transfer large bodies. A transfer can take hours, so other
+    /// requests must not queue behind it.
     transfers: Bulkhead,
     /// Limits the requests whose handler is running, as opposed to waiting for the client. This
     /// bounds the work that the node does at once.

@@ -164,7 +164,7 @@ async fn only_operators_add_accounts() {
 }
 
 #[tokio::test]
-async fn a_code_works_once_and_a_token_works_until_it_expires_or_is_revoked() {
+async fn an_authorization_code_works_once_and_a_token_works_until_expired_or_revoked() {
     let System { accounts, db, .. } = &System::start().await;
     let bob = accounts.without_proof("bob").await.unwrap();
     let code = accounts.issue_code(&bob, "access").await.unwrap();
@@ -216,8 +216,9 @@ enum Revocation {
     DisableAndEnable,
 }
 
-/// Authenticates `bob` with a password, a token, a session, and a code from each of those. Returns
-/// the authenticated accounts, and the token and the session.
+/// Authenticates `bob` in six ways: with his password, a token, and a session, and with an
+/// authorization code issued from each of those three. Returns the six resulting `Account` values,
+/// and a list with the token and the session.
 async fn prove_bob(accounts: &Accounts, password: &str) -> (Vec<Account>, Vec<String>) {
     let by_password = accounts.by_password("bob", password, &client()).await.unwrap();
     let token = accounts.issue(&by_password, None).await.unwrap();
@@ -336,7 +337,7 @@ async fn revoking_a_token_also_revokes_the_tokens_created_with_it() {
 }
 
 #[tokio::test]
-async fn a_long_poll_returns_nothing_after_a_revocation() {
+async fn a_long_poll_gets_401_if_its_token_is_revoked_while_it_waits() {
     let system = System::start().await;
     let poll = system.request(Method::GET, "/poll").bearer_auth(system.token("bob").await);
     assert_eq!(status(poll).await, 401);
@@ -422,13 +423,13 @@ async fn only_operators_disable_other_accounts_and_revoke_their_tokens() {
 }
 
 #[tokio::test]
-async fn guessing_cannot_lock_out_a_known_browser_or_network() {
+async fn password_guessing_cannot_lock_out_a_known_browser_or_network() {
     let system = System::start().await;
     let [_, device] = cookies(&system.sign_in("192.0.2.1", "", "secret").await);
 
-    // Guesses are counted before they are checked, so the first 100 use up the account's limit
-    // while they wait to be hashed. The other four concurrent guessers take each token that the
-    // limiter regains.
+    // The account allows 100 guesses, and each is counted before its password is hashed. So 100 of
+    // the 104 concurrent guessers use up that limit while they wait for hashing. The other four
+    // take each token that the limiter regains.
     let is_locked = tokio::sync::Notify::new();
     let guess = async |number: u32| {
         let address = IpAddr::from((0x0a00_0000 + number).to_be_bytes());
@@ -440,8 +441,9 @@ async fn guessing_cannot_lock_out_a_known_browser_or_network() {
     let attack = stream::iter(0..).for_each_concurrent(104, guess);
 
     let owner = async {
-        // Once the account is locked for strangers, also use up the guesses of the browser's
-        // current network. The known browser and the known network must still be able to sign in.
+        // Once the account is locked for strangers, also use up the guesses of the network
+        // 203.0.113.1. A browser with a device cookie must still be able to sign in from there, and
+        // so must a client on 192.0.2.1, where the owner has signed in before.
         is_locked.notified().await;
         let wrong = (0..12).map(|number| format!("wrong {number}"));
         join_all(wrong.map(async |wrong| system.sign_in("203.0.113.1", "", &wrong).await)).await;
@@ -466,8 +468,9 @@ async fn all_tokens_of_an_account_share_one_rate_limit_and_services_get_a_higher
         request.header("x-forwarded-for", format!("192.0.2.{number}"))
     };
 
-    // The first request with each token counts against its network. The next three use up the
-    // account's limit of 3 per day, so the sixth request is rejected.
+    // The first request with each of the two tokens counts against the rate limit of the sender's
+    // network. The next three requests use up the account's limit of 3 per day, so the sixth is
+    // rejected.
     let tokens = [system.token("bob").await, system.token("bob").await];
     for (number, expected) in (0..).zip([200, 200, 200, 200, 200, 429]) {
         assert_eq!(status(ask(&tokens[usize::from(number % 2)], number)).await, expected);
@@ -493,8 +496,8 @@ async fn a_thief_cannot_block_revocation_by_exhausting_the_rate_limit() {
         while status(from(address, method.clone(), path).bearer_auth(token)).await != 429 {}
     };
 
-    // An owner on another network has a separate share for revoking, even with the same token as
-    // the thief.
+    // An owner on another network has a separate rate limit for revoking tokens, even when using
+    // the same token as the thief.
     let token = system.token("bob").await;
     flood(THIEF, Method::POST, "/account/tokens", &token).await;
     flood(THIEF, Method::GET, "/name", &token).await;
@@ -504,7 +507,8 @@ async fn a_thief_cannot_block_revocation_by_exhausting_the_rate_limit() {
         204
     );
 
-    // If the thief is on the owner's network, a known browser still has a separate share.
+    // If the thief is on the owner's network, a browser with a device cookie still has a separate
+    // rate limit.
     let browser = cookies(&system.sign_in(OWNER, "", "secret").await).join("; ");
     let token = system.token("bob").await;
     flood(OWNER, Method::GET, "/name", &token).await;

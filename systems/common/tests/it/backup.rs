@@ -21,8 +21,8 @@ struct System {
 }
 
 impl System {
-    /// Creates a system with one object. `objects` gets the data directory and a second directory,
-    /// and returns the value for `--objects`, if any.
+    /// Creates a system with one object. The closure `objects` is called with the data directory
+    /// and a second directory, and returns the value for `--objects`, if any.
     async fn new(objects: impl Fn(&Path, &Path) -> Option<PathBuf>) -> Self {
         let data = Data::new();
         let other = Data::local();
@@ -59,7 +59,7 @@ fn options(data: &Path) -> common::Options {
 }
 
 #[tokio::test]
-async fn a_backup_includes_the_objects_from_any_directory() {
+async fn a_backup_includes_objects_stored_inside_or_outside_the_data_directory() {
     for place in 0..3 {
         let choose = |data: &Path, other: &Path| {
             [None, Some(data.join("a")), Some(other.join("b"))][place].clone()
@@ -97,7 +97,7 @@ async fn a_restored_backup_has_the_same_id_and_a_new_epoch() {
 }
 
 #[tokio::test]
-async fn a_backup_says_what_it_leaves_out() {
+async fn a_backup_reports_missing_objects_and_objects_in_s3_as_left_out() {
     let mut system = System::new(|_, _| None).await;
 
     fs::remove_file(system.objects.join("2024/cat")).unwrap();
@@ -112,7 +112,7 @@ async fn a_backup_says_what_it_leaves_out() {
 }
 
 #[tokio::test]
-async fn a_typo_in_an_option_is_an_error_and_creates_nothing() {
+async fn a_mistyped_data_or_objects_path_is_an_error_and_creates_nothing() {
     let system = System::new(|_, _| None).await;
     let typo = system.target.with_file_name("typo");
     let empty = Data::new();
@@ -157,7 +157,7 @@ async fn an_interrupted_backup_cannot_be_mistaken_for_a_complete_one() {
 }
 
 #[tokio::test]
-async fn a_referenced_prefix_without_objects_is_reported_as_missing() {
+async fn a_backup_reports_a_referenced_object_prefix_with_no_files_as_missing() {
     let system = System::new(|_, _| None).await;
     system.db.execute(sql!("insert into photos values ('2024'), ('2025')")).await.unwrap();
     fs::create_dir_all(system.objects.join("2025/empty")).unwrap();

@@ -75,7 +75,7 @@ impl Drop for Server {
 }
 
 #[tokio::test]
-async fn a_watch_wakes_only_for_its_hint_and_misses_none() {
+async fn a_watcher_wakes_for_the_watched_hint_and_not_for_other_hints() {
     let (broadcast, mut events) = open(None);
     let mut watch = broadcast.watch(1);
     drop(broadcast.watch(1));
@@ -93,7 +93,7 @@ async fn a_watch_wakes_only_for_its_hint_and_misses_none() {
 }
 
 #[tokio::test]
-async fn shutdown_delivers_the_hints_sent_by_the_last_connection() {
+async fn a_hint_that_a_connection_sends_during_shutdown_still_reaches_other_nodes() {
     let Some(server) = Server::start("", &[]).await else { return };
     let url = format!("redis://127.0.0.1:{}", server.port);
     let (_receiver, mut events) = open(Some(&url));
@@ -187,7 +187,7 @@ async fn nodes_poll_while_redis_is_down_or_silent_and_recover_afterward() {
 }
 
 #[tokio::test]
-async fn sentinel_and_cluster_urls_work() {
+async fn broadcasts_work_with_redis_sentinel_and_redis_cluster_urls() {
     let Some(primary) = Server::start("requirepass secret", &[]).await else { return };
     let monitor = format!(
         "sentinel monitor main 127.0.0.1 {} 1\nsentinel auth-pass main secret",

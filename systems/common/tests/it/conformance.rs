@@ -15,7 +15,8 @@ use testing::ensure;
 
 const DIRECTORY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/it/conformance");
 
-/// The `notes` system, with a function that modifies its description.
+/// The `notes` system for the conformance suite. `F` is a function that modifies the system's
+/// `Description`.
 struct Notes<F>(F);
 
 impl<F: Fn(Description) -> Description + Sync> System for Notes<F> {
@@ -75,7 +76,8 @@ fn own_routes() -> [Route; 6] {
     ]
 }
 
-/// Runs one scene with a changed description, and checks that it fails for the right reason.
+/// Runs the suite's check named `scene` after applying `change` to the description, and asserts
+/// that it reports a failure that contains `problem`.
 fn finds(scene: &str, problem: &str, change: impl Fn(Description) -> Description + Sync) {
     let failures = conformance::play(&Notes(change), scene);
     assert!(failures.iter().any(|failure| failure.problem.contains(problem)), "{failures:#?}");
@@ -96,7 +98,7 @@ fn a_system_without_defects_passes_the_suite() {
 }
 
 #[test]
-fn the_attacks_also_work_over_http2() {
+fn the_conformance_attacks_also_run_over_http2() {
     let hello = Route::public(Request::new("POST /hello").body("{text}").port("--side"));
     let notes =
         Notes(|description: Description| description.routes([hello.clone()]).http2("--side"));
@@ -105,7 +107,7 @@ fn the_attacks_also_work_over_http2() {
 }
 
 #[test]
-fn finds_an_undescribed_route() {
+fn finds_a_route_that_is_missing_from_the_system_description() {
     let without_own_routes = |_| describe(DIRECTORY.into());
     finds("routes: described", "GET /notes/{name}", without_own_routes);
 }

@@ -22,8 +22,8 @@ async fn open(data: &Data) -> Db {
     Db::open(&data.store("notes"), &[SCHEMA]).await.unwrap()
 }
 
-/// Returns a new PostgreSQL database, or skips the test if there is no server. `.ci/run` repeats
-/// skipped tests with servers.
+/// Returns a new PostgreSQL database. If there is no server, marks the test as skipped and returns
+/// `None`. `.ci/run` runs skipped tests again with the servers started.
 fn postgres() -> Option<Data> {
     let data = Data::new();
     if data.postgres().is_none() {

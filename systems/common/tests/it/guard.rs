@@ -36,7 +36,7 @@ async fn cross_origin_gets_are_allowed_but_posts_and_upgrades_are_rejected() {
 }
 
 #[tokio::test]
-async fn consoles_reject_unknown_host_names() {
+async fn admin_consoles_reject_unknown_host_names() {
     for (host, expected) in
         [("evil.test", 403), ("localhost.evil.test", 403), ("localhost:1", 200), ("[::1]:1", 200)]
     {

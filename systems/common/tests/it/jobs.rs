@@ -128,7 +128,7 @@ async fn a_job_runs_after_its_delay_even_if_the_clock_is_set_back() {
 }
 
 #[tokio::test]
-async fn an_attempt_renews_its_lease_and_is_canceled_if_it_loses_it() {
+async fn a_running_attempt_renews_its_lease_and_is_canceled_when_the_lease_is_lost() {
     let data = Data::new();
     let db = open(&data).await;
     enqueue(&db, [number(7)]).await;
@@ -290,7 +290,7 @@ async fn dead_letters_are_paged_retried_and_deleted_and_do_not_count_as_waiting(
 }
 
 #[tokio::test]
-async fn stats_and_metrics_show_each_state() {
+async fn stats_and_metrics_count_scheduled_waiting_running_and_dead_jobs() {
     let data = Data::new();
     let db = open(&data).await;
     let job = |n| number(n).queue("measured");
@@ -306,8 +306,8 @@ async fn stats_and_metrics_show_each_state() {
     assert_eq!((stats.scheduled, stats.waiting, stats.running, stats.dead), (1, 3, 1, 1));
     assert!(stats.oldest_wait >= Duration::from_secs(60));
 
-    // The gauges are global to the process, and other tests overwrite them, so only check that the
-    // gauge exists.
+    // The gauges are global to the process, and other tests overwrite them, so check only that
+    // `jobs_waiting` exists, and not its value.
     let mut text = String::new();
     prometheus_client::encoding::text::encode(&mut text, &common::process::registry()).unwrap();
     assert!(text.contains(r#"jobs_attempts_total{queue="measured",outcome="dead"} 1"#), "{text}");

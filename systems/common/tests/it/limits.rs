@@ -1,5 +1,5 @@
-//! Tests that one client cannot use up another's share, whatever it sends and whichever route it
-//! uses.
+//! Tests that one client cannot use up the capacity that the server keeps for other clients,
+//! whatever it sends and whichever route it uses.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -150,7 +150,7 @@ async fn a_plain_axum_router_gets_default_limits_and_an_incomplete_route_list() 
 }
 
 #[tokio::test]
-async fn only_verified_credentials_and_other_networks_get_their_own_share() {
+async fn clients_in_one_network_share_a_rate_limit_unless_their_credentials_are_verified() {
     let verify = async |info: ClientInfo, headers: HeaderMap| {
         if headers.get("authorization").is_some_and(|token| token == "right") {
             info.verified("ada");
@@ -261,7 +261,7 @@ async fn slow_request_bodies_do_not_occupy_handlers() {
 }
 
 #[tokio::test]
-async fn streams_and_sockets_have_their_own_share_until_they_end() {
+async fn streams_and_upgraded_sockets_count_against_a_separate_limit_until_they_end() {
     let events = async || Body::from_stream(stream::pending::<Result<Bytes, axum::Error>>());
     let socket = async |request: Request| {
         let upgrade = hyper::upgrade::on(request);
@@ -293,7 +293,7 @@ async fn streams_and_sockets_have_their_own_share_until_they_end() {
 }
 
 #[tokio::test]
-async fn a_network_gets_only_its_share_of_connections_and_a_proxy_gets_more() {
+async fn connections_are_limited_per_network_but_a_trusted_proxy_can_open_more() {
     let options = ServerOptions { client_connections: 3, ..ServerOptions::default() };
     let site = Site::start(options, Routes::new().route("/", get(()))).await;
     let ask = async |host| {
@@ -312,7 +312,7 @@ async fn a_network_gets_only_its_share_of_connections_and_a_proxy_gets_more() {
 }
 
 #[tokio::test]
-async fn the_connection_limit_per_network_also_applies_to_other_protocols() {
+async fn the_connection_limit_per_network_also_applies_to_protocols_other_than_http() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     let options = ServerOptions { client_connections: 1, ..ServerOptions::default() };
@@ -472,8 +472,8 @@ async fn credentials_not_verified_recently_get_a_separate_rate_limit() {
     assert_eq!(ask(ADA, "GET /public", "invented").await, 429);
 
     // These tokens were verified more than 10 s ago, and may have been revoked since, which a
-    // public route would never notice. They therefore share one separate limit of 3 requests,
-    // instead of using the account's.
+    // public route would never notice. Their requests therefore share a separate rate limit of 3
+    // requests, and do not use up the account's rate limit.
     for (token, expected) in
         [("stolen", 200), ("also stolen", 200), ("stolen", 200), ("also stolen", 429)]
     {
@@ -486,7 +486,7 @@ async fn credentials_not_verified_recently_get_a_separate_rate_limit() {
 }
 
 #[tokio::test]
-async fn transfers_have_their_own_share() {
+async fn transfer_routes_have_a_concurrency_limit_separate_from_ordinary_requests() {
     let download = async || Body::from_stream(stream::pending::<Result<Bytes, axum::Error>>());
     let routes = Routes::new()
         .route("/download", get(download).transfer())

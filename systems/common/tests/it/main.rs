@@ -1,4 +1,4 @@
-//! Tests of the parts that all systems share.
+//! Tests of the `common` crate, which has the code that the systems share.
 
 mod accounts;
 mod backup;

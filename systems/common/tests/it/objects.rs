@@ -1,4 +1,4 @@
-//! Objects behave the same in a directory and in S3.
+//! Checks that the object store behaves the same whether it uses a local directory or S3.
 
 mod ownership;
 
@@ -92,7 +92,7 @@ async fn a_nearly_full_disk_rejects_uploads_but_allows_reads_and_deletions() {
 }
 
 #[tokio::test]
-async fn half_written_files_are_deleted() {
+async fn delete_all_and_delete_unfinished_remove_half_written_files() {
     let data = Data::local();
     let objects = open(&data).await;
     let files = |name| {

@@ -8,8 +8,9 @@ fn the_content_security_policy_allows_only_the_pages_own_scripts() {
 
     let policy = response.headers()["content-security-policy"].to_str().unwrap();
     let sources: Vec<_> = policy.split_once("script-src ").unwrap().1.split(' ').collect();
-    // The first hash is for the shared helpers. The second is the CSP specification's example hash
-    // for this script, and the third is the hash of the empty script.
+    // Skip the first hash, which is for the helper script that all pages share. The second is for
+    // the `alert` script, and comes from an example in the CSP specification. The third is for the
+    // empty script.
     assert_eq!(
         sources[1..],
         [

@@ -124,10 +124,10 @@ proptest! {
         }
     }
 
-    /// Applying `readings` again finds nothing new, so even a chain of proxies cannot produce a
-    /// path that is not among the readings.
+    /// Applying `readings` to one of its own results finds no new path. So even a chain of proxies,
+    /// each of which normalizes the path, cannot produce a path that `readings` has missed.
     #[test]
-    fn applying_readings_twice_finds_no_new_paths(
+    fn applying_the_readings_function_to_its_own_results_finds_no_new_paths(
         path in r"/(a|/|\.|\.\.|%2F|%2e|%25|%|;|\\|#|%00|%20|%C0|%AF|／){0,8}",
     ) {
         let readings = |path| Some(paths::readings(path)?.collect::<BTreeSet<_>>());

@@ -4,7 +4,7 @@ use futures_util::future::join_all;
 use testing::Data;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn concurrent_charges_fill_the_quota_of_one_account_exactly() {
+async fn concurrent_charges_fill_an_accounts_quota_without_exceeding_the_limit() {
     let data = Data::new();
     let db = Db::open(&data.store("quota"), &[quota::SCHEMA]).await.unwrap();
     let quota = Quota::new(100_000);

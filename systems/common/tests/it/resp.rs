@@ -1,4 +1,4 @@
-//! The Redis protocol.
+//! Tests the parser for the Redis protocol (RESP).
 
 use std::time::{Duration, Instant};
 

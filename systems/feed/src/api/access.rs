@@ -50,14 +50,14 @@ impl Access {
         route: Route<Arc<App>>,
     ) -> Route<Arc<App>> {
         // The layer added last runs first, so `read` authenticates the user before the rate limit
-        // needs their id.
+        // needs the user's id.
         let rate_limit = self.0.rate_limit.clone().cost(move |_| changes);
         let route = route.cost(super::PAGE).layer(rate_limit).layer(map_response(translate_limit));
         self.read(scope, route)
     }
 }
 
-/// The reader of a response, who may be anonymous.
+/// The user who will see the response, or an anonymous visitor.
 #[derive(Clone)]
 pub(super) struct Viewer {
     pub(super) app: Arc<App>,
@@ -164,7 +164,7 @@ fn number(header: &HeaderValue) -> Option<u64> {
     header.to_str().ok()?.parse().ok()
 }
 
-/// Returns the value of `Authorization`, if it has this scheme.
+/// Returns the credentials in the `Authorization` header, if the header uses `scheme`.
 pub(super) fn credentials<'a>(headers: &'a HeaderMap, scheme: &str) -> Option<&'a str> {
     let (given, value) = headers.get(AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
     given.eq_ignore_ascii_case(scheme).then_some(value.trim())

@@ -1,4 +1,4 @@
-//! The page, and the routes with which operators watch and change the fan-out.
+//! The routes for the feed's web page, and those with which operators watch and change the fan-out.
 
 use std::sync::Arc;
 
@@ -18,7 +18,7 @@ use crate::error::{FeedError, Result};
 use crate::post::PostId;
 use crate::ranking::Fault;
 
-/// The cost of a request that reads all users.
+/// The number of rate limit tokens that a request consumes if it scans all users.
 const FULL_SCAN: u32 = 100;
 
 #[derive(Deserialize)]

@@ -29,7 +29,7 @@ pub(super) struct Rows<'a> {
 }
 
 impl Viewer {
-    /// Loads these posts with their authors, and these users.
+    /// Loads `posts`, their authors, and the additional `users`.
     pub(super) async fn rows(&self, posts: &[PostId], mut users: Vec<UserId>) -> Result<Rows<'_>> {
         let posts = self.app.cache.posts(posts).await?;
         users.extend(posts.values().map(|post| post.author));

@@ -26,7 +26,7 @@ pub(super) const MAX_UPLOAD: u64 = 40 << 20;
 
 const MAX_DESCRIPTION: usize = 1500;
 
-/// An upload counts as this many changes against the rate limit.
+/// An upload counts as this many ordinary write requests against the rate limit.
 const UPLOAD_COST: u32 = 10;
 
 /// The accepted types, each with the offset and the magic bytes that identify it. The first match
@@ -144,8 +144,8 @@ async fn save(viewer: &Viewer, mut media: Media, params: &Params) -> Answer {
     Ok(Json(attachment(&viewer.origin, &media)))
 }
 
-/// Serves an uploaded file. This requires no token, because clients do not send one for media. The
-/// file's random name protects it instead.
+/// Serves an uploaded file. This requires no token, because clients do not send one when they fetch
+/// media. Instead, the file's random name keeps others from guessing its URL.
 async fn download(
     app: Shared,
     Segment(name): Segment<String>,

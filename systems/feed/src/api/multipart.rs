@@ -22,8 +22,8 @@ use crate::error::{FeedError, Result};
 /// The maximum number of bytes that we hand to the parser at a time.
 const PIECE: usize = 32 << 10;
 
-/// The maximum number of bytes that the parser can consume without returning a field or a chunk of
-/// one.
+/// The maximum number of bytes that the parser can consume before it must return the next field, or
+/// more of the current field's data.
 const MAX_LOOKAHEAD: usize = 64 << 10;
 
 const MAX_FIELDS: usize = 200;
@@ -113,7 +113,8 @@ impl Field<'_> {
 }
 
 impl Input {
-    /// Feeds the parser until it has completed a step.
+    /// Polls `step`, a future of the parser, and feeds the parser pieces of the body until that
+    /// future completes.
     async fn run<T>(&mut self, step: impl Future<Output = Result<T, MultipartError>>) -> Result<T> {
         let mut step = pin!(step);
         let mut lookahead = 0;

@@ -24,8 +24,8 @@ use client::{Client, decode, encode, hash};
 use scopes::Scopes;
 pub(super) use token::Token;
 
-/// The special `redirect_uri` of apps that cannot receive a redirect, so the user pastes the code
-/// into them.
+/// The special `redirect_uri` for apps that cannot receive a redirect. The user pastes the
+/// authorization code into such an app instead.
 const NO_REDIRECT: &str = "urn:ietf:wg:oauth:2.0:oob";
 
 const WRONG_GRANT: FeedError =
@@ -162,7 +162,8 @@ async fn token(
         }
         "password" => {
             let scopes = client.requested_scopes(&params)?;
-            // Clients ask the user for an email address, so use only the part before the `@`.
+            // Client apps ask the user for an email address, but accounts have plain names, so use
+            // only the part before the `@`.
             let name = get("username").split('@').next().unwrap_or_default();
 
             let account = accounts.by_password(name, get("password"), &network).await;
@@ -197,7 +198,8 @@ async fn revoke(app: Shared, params: Params) -> Answer {
     Ok(Json(json!({})))
 }
 
-/// Returns everything that must be the same when a code is issued and when it is redeemed.
+/// Returns a string of the values that must be the same when an authorization code is issued and
+/// when it is redeemed.
 fn purpose(
     client: &Client,
     params: &Params,

@@ -22,9 +22,9 @@ const MAX_LIMIT: u16 = 80;
 /// large offsets are expensive.
 const MAX_OFFSET: u16 = 10_000;
 
-/// The size of JSON at which a list is cut off, which is enough for 600 typical posts. Limiting the
-/// number of posts is not enough to bound a response's memory, because a post full of links can be
-/// 100 times as large as a typical one.
+/// The JSON size, in bytes, at which a list is cut off. It is enough for 600 typical posts.
+/// Limiting the number of posts is not enough to bound a response's memory, because a post full of
+/// links can be 100 times as large as a typical one.
 const MAX_LIST_BYTES: usize = 1 << 20;
 
 /// The size up to which a post's JSON counts as typical. Most posts are smaller.
@@ -47,8 +47,8 @@ impl<S: Send + Sync, const DEFAULT_LIMIT: u16> FromRequest<S> for Paging<DEFAULT
         let uri = request.uri().clone();
         let params = Params::from_request(request, state).await?;
 
-        // `min_id` and `since_id` are both lower bounds. `min_id` asks for the items just after it,
-        // while `since_id` asks for the newest items.
+        // `min_id` and `since_id` are both lower bounds. `min_id` asks for the oldest items above
+        // the bound, while `since_id` asks for the newest.
         let min_id = params.number("min_id")?;
         let window = Window {
             after: Cursor(min_id.max(params.number("since_id")?).unwrap_or(0)),

@@ -102,7 +102,7 @@ impl Params {
         self.0.iter().any(|(key, _)| key == name)
     }
 
-    /// Returns the values of `name`, `name[]`, and `name[…]`.
+    /// Returns the non-empty values of `name`, `name[]`, and `name[…]`.
     pub(super) fn all(&self, name: &'static str) -> impl Iterator<Item = &str> {
         let named = self.0.iter().filter(move |(key, _)| key.split('[').next() == Some(name));
         named.map(|(_, value)| value.as_str()).filter(|value| !value.is_empty())
@@ -112,8 +112,8 @@ impl Params {
         self.all(name).last()
     }
 
-    /// Returns a text parameter, or an empty string if it is missing. Fails if it is longer than
-    /// `max` characters.
+    /// Returns a text parameter, or an empty string if it is missing. Fails if the text is longer
+    /// than `max` characters, or has control characters that `check_text` rejects.
     pub(super) fn text(&self, name: &'static str, max: usize) -> Result<&str> {
         check_text(name, self.get(name).unwrap_or_default(), max)
     }
@@ -141,8 +141,9 @@ impl Params {
         self.all(name).map(|text| parse_number(name, text)).collect()
     }
 
-    /// Fails if the request has one of these parameters, which belong to features that we do not
-    /// support. Ignoring them would do something that the user did not intend.
+    /// Fails if the request has a non-empty value for one of these parameters, which belong to
+    /// features that we do not support. Ignoring them would do something that the user did not
+    /// intend.
     pub(super) fn reject(&self, names: &[&'static str]) -> Result<()> {
         match names.iter().find(|name| self.get(name).is_some()) {
             Some(name) => Err(unsupported(name)),

@@ -69,7 +69,7 @@ async fn users(viewer: &Viewer, params: &Params, range: Range) -> Result<Vec<Val
     }
 
     // An account only gets its `users` row when its name is first used. Create that row now if it
-    // is missing, so that searching for the exact name finds it.
+    // is missing, so that a search for the exact name finds the account.
     app.user_named(&prefix).await?;
 
     let ids = if params.flag("following") {

@@ -62,8 +62,8 @@ pub(crate) async fn insert_posts(tx: &mut Tx, posts: &[DemoPost]) -> Result<()> 
     tx.execute(sql!(insert, rows)).await.map(drop)
 }
 
-/// Computes the rest of the demo's data from the inserted rows: the users' counts, each post's
-/// delivery, and the timelines.
+/// Computes the rest of the demo's data from the inserted rows: the users' counts, whether each
+/// post is pushed or pulled, and the timelines.
 pub(crate) async fn derive_the_rest(tx: &mut Tx) -> Result<()> {
     for statement in [
         // Update PostgreSQL's statistics first. Otherwise, it assumes that the new tables are

@@ -61,7 +61,8 @@ async fn count(tx: &mut Tx, follower: UserId, author: UserId, step: i64) -> Resu
     tx.execute(sql!(followers, step, author)).await.map(drop)
 }
 
-/// Returns the next `size` followers of an author.
+/// Returns the range of user ids that covers an author's next `size` followers after the id
+/// `after`.
 pub(crate) async fn next_followers(
     tx: &mut Tx,
     author: UserId,
@@ -96,7 +97,7 @@ pub(crate) async fn following(
         .await
 }
 
-/// Returns those of `others` who follow the user.
+/// Returns the users in `others` who follow `user`.
 pub(crate) async fn followers_among(
     db: &Db,
     user: UserId,
@@ -106,7 +107,8 @@ pub(crate) async fn followers_among(
     db.all(sql!(select, user, others = db::list(others))).await
 }
 
-/// Returns those of `others` whom the user follows, each with whether the user sees their boosts.
+/// Returns the users in `others` whom `user` follows. Each comes with a flag that says whether
+/// `user` sees their boosts.
 pub(crate) async fn followed_among(
     db: &Db,
     user: UserId,

@@ -7,7 +7,7 @@ use crate::ids::Window;
 use crate::notification::{Kind, Notification};
 use crate::user::UserId;
 
-/// Stores a notification for each recipient except its sender.
+/// Stores the notification for each of `recipients`, except for the user who caused it.
 ///
 /// A recipient gets at most one notification for each sender, kind, and post, so nobody can pester
 /// them by liking or following repeatedly. A missing post is stored as 0, because the unique index

@@ -1,4 +1,5 @@
-//! Posts, their threads, and the lists that need no timeline.
+//! The queries for posts, for threads of replies, and for lists of posts that do not come from the
+//! `timelines` table, such as the posts with a hashtag.
 
 use common::db::{self, Db, DbError, FromRow, Json, Row, Tx, sql};
 use voussoir::trie::DecayedWeight;
@@ -63,7 +64,8 @@ pub(crate) async fn insert(tx: &mut Tx, post: &Post) -> Result<()> {
     tx.execute(sql!(count, created, author)).await.map(drop)
 }
 
-/// Deletes a post, and removes it from all lists except the timelines.
+/// Deletes a post with its hashtags, reactions, and notifications. Its entries in timelines are not
+/// removed here.
 pub(crate) async fn delete(tx: &mut Tx, post: &Post) -> Result<()> {
     let Post { id, author, content, .. } = post;
     let tags = db::list(&content.hashtags);
@@ -89,7 +91,8 @@ pub(crate) async fn set_delivery(tx: &mut Tx, id: PostId, delivery: Delivery) ->
     tx.execute(update).await.map(drop)
 }
 
-/// Adds `step` to the count of a reaction, and sets the weight if there is a new one.
+/// Adds `step` to a post's count of likes, boosts, or replies. If `weight` is given, also replaces
+/// the post's weight.
 pub(crate) async fn count_reaction(
     tx: &mut Tx,
     id: PostId,
@@ -125,7 +128,8 @@ pub(crate) async fn by_ids(db: &Db, ids: &[PostId]) -> Result<Vec<Post>> {
     db.all(sql!("select * from posts where id in :ids", ids = db::list(ids))).await
 }
 
-/// Returns the post itself, or the post that it boosts. Returns `None` if either has been deleted.
+/// Returns the id of the boosted post if `id` is a boost, and otherwise `id` itself. Returns `None`
+/// if the post or the boosted post has been deleted.
 pub(crate) async fn shown(db: &Db, id: PostId) -> Result<Option<PostId>> {
     db.optional(sql!("select coalesce(boost_of, id) from visible where id = :id", id)).await
 }
@@ -147,7 +151,8 @@ pub(crate) async fn ancestors(db: &Db, post: PostId, limit: u16) -> Result<Vec<P
     db.all(select).await
 }
 
-/// Returns replies below a post, each with its parent, the oldest first.
+/// Returns the direct and indirect replies to a post, oldest first. Each item is the id of a reply
+/// and the id of its parent.
 ///
 /// If there are more than `limit` replies, we pick them round robin by author, so that one author's
 /// many replies do not crowd out the others. We only consider 5,000 replies, and the database

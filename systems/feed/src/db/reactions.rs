@@ -88,8 +88,8 @@ pub(crate) async fn senders(
     db.all(page(sql!(select, post, kind), window)).await
 }
 
-/// Takes a user's reactions to the newest posts (up to 500), and returns how many of them went to
-/// each author.
+/// Counts a user's reactions per post author, looking at no more than 500 reactions, newest posts
+/// first. Ignores undone reactions and the user's own posts.
 pub(crate) async fn favorite_authors(db: &Db, sender: UserId) -> Result<Vec<(UserId, u32)>> {
     let select = sql!(
         "select author, count(*) from (

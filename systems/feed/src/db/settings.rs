@@ -11,8 +11,9 @@ pub(crate) async fn pull_from(db: &Db) -> Result<i64> {
     db.one(sql!("select pull_from from settings")).await
 }
 
-/// Sets the number of followers from which new posts are pulled, for all nodes. Existing posts keep
-/// the delivery that they were given, so no timeline changes.
+/// Sets the follower count at which an author's new posts are pulled by readers instead of pushed
+/// to timelines. This applies to all nodes. Existing posts stay pushed or pulled as they were, so
+/// no timeline changes.
 pub(crate) async fn set_pull_from(db: &Db, followers: u32) -> Result<()> {
     db.execute(sql!("update settings set pull_from = :followers", followers)).await.map(drop)
 }
@@ -22,7 +23,8 @@ pub(crate) async fn horizon(db: &Db) -> Result<Cursor> {
     db.one(sql!("select horizon from settings")).await
 }
 
-/// Moves the horizon forward to the last post before `time`. Returns whether it has moved.
+/// Moves the horizon, up to which posts are trimmed from timelines, forward to the last post before
+/// `time`. Returns whether the horizon has moved.
 pub(crate) async fn move_horizon(tx: &mut Tx, time: i64) -> Result<bool> {
     let update = sql!(
         "with newest as (select id from posts where created < :time

@@ -9,15 +9,16 @@ use crate::ids::Window;
 use crate::post::{Delivery, PostId};
 use crate::user::UserId;
 
-/// Which posts a reader pulls from their authors, instead of reading them from the timeline.
+/// Selects the posts that are read directly from the followed authors (pulled), rather than from
+/// the reader's stored timeline.
 #[derive(Clone, Copy)]
 pub(crate) enum Pull {
     NotPushed,
     Everything,
 }
 
-/// Builds the SQL for [`merge`]. The direction and the condition are part of the text instead of
-/// parameters, because the database needs them to choose its indexes.
+/// Builds the SQL for [`merge`]. `$direction` and `$condition` are written into the SQL text
+/// instead of being bound as parameters, because the database needs them to choose its indexes.
 #[rustfmt::skip]
 macro_rules! merge {
     (order by id $direction:literal, pull where $condition:literal) => {
@@ -55,8 +56,8 @@ macro_rules! merge {
     };
 }
 
-/// Returns a page of the reader's own posts, the reader's timeline, and the posts that the reader
-/// pulls.
+/// Returns one page of the reader's home feed. The page merges the reader's own posts, the posts
+/// pushed to the reader's timeline, and the posts that `pull` selects from followed authors.
 pub(crate) async fn merge(
     db: &Db,
     reader: UserId,
@@ -73,7 +74,8 @@ pub(crate) async fn merge(
     db.all(sql!(select, reader, after, before, limit)).await
 }
 
-/// The inputs that decide whether an author's next post is pulled instead of pushed.
+/// The inputs that decide whether an author's next post is pushed to the followers' timelines, or
+/// pulled when they read their feeds.
 pub(crate) struct Pressure {
     pub(crate) pull_from: i64,
     pub(crate) has_many_jobs: bool,
@@ -89,8 +91,8 @@ pub(crate) async fn pressure(
     max_jobs: i64,
     max_posts: i64,
 ) -> Result<Pressure> {
-    // Test for the limits with `offset`, which stops reading at the limit, whereas `count(*)` would
-    // read all rows.
+    // Use `offset` to test whether there are too many jobs or posts. It stops reading at the
+    // maximum, whereas `count(*)` would read all rows.
     let select = sql!(
         "select pull_from,
              (select 1 from jobs where queue = :queue and dead = 0 limit 1 offset :max_jobs)
@@ -176,8 +178,8 @@ pub(crate) async fn add_author(tx: &mut Tx, reader: UserId, author: UserId) -> R
     tx.execute(insert).await.map(drop)
 }
 
-/// Removes an author's posts from a reader's timeline. This starts from the author's posts, because
-/// scanning the whole timeline for them would hold up other writes.
+/// Removes an author's posts from a reader's timeline. The query looks up the author's posts first,
+/// because scanning the whole timeline for them would hold up other writes.
 pub(crate) async fn remove_author(tx: &mut Tx, reader: UserId, author: UserId) -> Result<()> {
     let recent = sql!(
         "delete from timelines where reader = :reader and post in array(
@@ -190,9 +192,9 @@ pub(crate) async fn remove_author(tx: &mut Tx, reader: UserId, author: UserId) -
     );
     tx.execute(recent).await?;
 
-    // `fanned_out` omits posts up to the horizon, so delete all of those, which `trim` would remove
-    // anyway. Do this second, or we could miss posts if the horizon moves between the two
-    // statements.
+    // The `fanned_out` view omits old posts, those with ids up to `horizon`. So also delete all old
+    // posts from this timeline, which `trim` would do anyway. This statement must run second, or we
+    // could miss posts if `horizon` advances between the two statements.
     let old =
         "delete from timelines where reader = :reader and post <= (select horizon from settings)";
     tx.execute(sql!(old, reader)).await.map(drop)
@@ -211,16 +213,17 @@ pub(crate) async fn end_retraction(tx: &mut Tx, post: PostId, author: UserId) ->
 
 /// Locks all timelines against writes (but not reads), and returns the next batch of `size` users.
 pub(crate) async fn lock_next(tx: &mut Tx, after: UserId, size: i64) -> Result<Batch> {
-    // Lock the whole table, because a batch of timelines has too many authors to lock them one by
-    // one.
+    // Lock the whole table, because the posts in a batch of timelines have too many authors to lock
+    // each author's row.
     tx.execute(Sql::per_dialect("select 1", "lock table timelines in exclusive mode")).await?;
 
     let last = "select id from users where id > :after order by id limit 1 offset :size - 1";
     Ok(Batch { after, last: tx.optional(sql!(last, after, size)).await? })
 }
 
-/// Removes the posts up to the horizon from a batch of timelines. The query lists the readers
-/// instead of using a range, so that the database reads only the rows that it deletes.
+/// Removes old posts, those with ids up to `settings.horizon`, from a batch of timelines. The query
+/// lists the readers instead of using a range, so that the database reads only the rows that it
+/// deletes.
 pub(crate) async fn trim(tx: &mut Tx, readers: Batch) -> Result<()> {
     let (after, last) = readers.bounds();
     let delete = sql!(

@@ -14,7 +14,7 @@ pub(crate) struct Totals {
 
 db::from_row!(Totals { users, posts });
 
-/// A page of a list that is not sorted by id.
+/// The offset and the size of a page of results, for lists that are not sorted by id.
 #[derive(Clone, Copy)]
 pub(crate) struct Range {
     pub(crate) offset: u16,
@@ -61,7 +61,7 @@ pub(crate) async fn search(db: &Db, prefix: &str, range: Range) -> Result<Vec<Us
     db.all(select).await
 }
 
-/// Like [`search`], but only among those whom `follower` follows.
+/// Like [`search`], but returns only users that `follower` follows.
 pub(crate) async fn search_followed(
     db: &Db,
     follower: UserId,

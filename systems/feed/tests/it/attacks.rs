@@ -68,7 +68,7 @@ async fn an_unsupported_visibility_never_becomes_a_public_post() {
 }
 
 #[tokio::test]
-async fn an_error_names_the_field_or_the_limit() {
+async fn the_error_for_invalid_input_names_the_field_or_the_exceeded_limit() {
     let site = Site::start(EMPTY).await;
     let ada = site.user("ada").await;
     let form = |body: &str| ada.request("POST", "statuses").body(body.to_owned());
@@ -179,7 +179,7 @@ async fn one_author_cannot_fill_a_thread() {
 }
 
 #[tokio::test]
-async fn members_only_rejects_anonymous_readers() {
+async fn the_members_only_option_rejects_anonymous_readers() {
     let site = Site::start(&["--no-demo", "--members-only"]).await;
     let ada = site.user("ada").await;
     let post = ada.post("secret").await;
@@ -209,7 +209,8 @@ async fn one_author_cannot_fill_the_timelines() {
     let last = bot.post("pulled").await;
     ada.follow(&bot).await;
 
-    // The bot has 1,001 posts, but only 1,000 are pushed, and Ada has to pull the last one.
+    // The bot has 1,001 posts, but only 1,000 are copied into Ada's timeline. Her feed has to fetch
+    // the last post when she reads it.
     assert_eq!(site.sql("select count(*) from timelines").await, [1000]);
     assert_eq!(id(&ada.get("timelines/home").await[0]), last);
 }

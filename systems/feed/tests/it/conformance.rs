@@ -1,4 +1,5 @@
-//! The feed's routes and its probe, for the conformance suite.
+//! Runs the conformance suite on the feed. Describes the feed's routes, and a probe that checks
+//! that the feed works.
 
 use serde_json::json;
 use testing::conformance::{
@@ -8,8 +9,9 @@ use testing::ensure;
 
 use crate::support::{FEED, FILE_HEAD, FORM};
 
-/// The bytes of posts that one client can store during an attack. Posts have no quota, but the
-/// default rate limit allows a burst of 300, each with up to 16 KiB plus its index entries.
+/// The number of bytes that one client can store as posts during an attack. Posts have no quota,
+/// but the default rate limit allows a burst of 300 posts, each taking up to 16 KiB plus its index
+/// entries.
 const POSTS: u64 = 7_000_000;
 
 #[test]
@@ -44,8 +46,8 @@ impl System for Feed {
                 .depends_on(Dependency::Postgres, "db_up")
                 .depends_on(Dependency::Redis, "redis_available")
                 .depends_on(Dependency::Peer, "db_nodes");
-            // The S3 server is slow to start, so only the long run uses it. Otherwise, the nodes
-            // share a directory next to their data directories.
+            // The S3 server is slow to start, so use it only if `VOUSSOIR_LONG` is set. Otherwise,
+            // the nodes share a directory next to their data directories.
             description = if testing::is_long() {
                 description.depends_on(Dependency::S3, "objects_up")
             } else {

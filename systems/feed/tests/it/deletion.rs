@@ -110,7 +110,8 @@ async fn two_nodes() -> Option<(Site, watch::Sender<bool>)> {
     Some((Site::of(nodes, data).await, is_frozen))
 }
 
-/// Returns the URL of a proxy to Redis, and a switch that makes it stop forwarding permanently.
+/// Returns the URL of a proxy to Redis, and a switch that permanently stops the proxy from
+/// forwarding.
 async fn proxy(redis: &str) -> (String, watch::Sender<bool>) {
     let target = reqwest::Url::parse(redis).unwrap().socket_addrs(|| Some(6379)).unwrap()[0];
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();

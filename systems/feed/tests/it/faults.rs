@@ -59,7 +59,7 @@ async fn after_a_crash_during_a_fan_out_each_follower_has_the_post_once() {
 }
 
 #[tokio::test]
-async fn posts_are_pulled_while_too_many_jobs_wait() {
+async fn new_posts_use_fan_out_on_read_while_too_many_fan_out_jobs_are_queued() {
     let site = Site::start(EMPTY).await;
     let ada = site.user("ada").await;
     let bob = site.user("bob").await;
@@ -134,7 +134,7 @@ async fn with_a_full_disk_writes_fail_but_feeds_are_still_served() {
 }
 
 #[tokio::test]
-async fn a_restored_backup_has_its_images_and_repeats_no_id() {
+async fn a_restored_backup_has_the_uploaded_images_and_reuses_no_post_id() {
     let data = Data::local();
     let copy = Data::local();
     let site = Site::of(vec![Program::start(FEED, &data, EMPTY)], data.clone()).await;

@@ -54,7 +54,7 @@ fn string(value: &Value) -> &str {
 }
 
 #[tokio::test]
-async fn mastodons_client_guide_works_with_form_json_and_multipart_bodies() {
+async fn the_steps_of_mastodons_client_guide_work_with_form_json_and_multipart_bodies() {
     let site = Site::start(EMPTY).await;
     let guest = site.anonymous();
     let ada = site.user("ada").await;
@@ -188,7 +188,7 @@ async fn read_public_data(guest: &User, author: &User, post: i64) {
 }
 
 #[tokio::test]
-async fn api_responses_have_cors_headers_and_other_routes_do_not() {
+async fn only_api_media_token_and_discovery_routes_allow_cross_origin_requests() {
     let site = Site::start(EMPTY).await;
     let ada = site.user("ada").await;
     let guest = site.anonymous();

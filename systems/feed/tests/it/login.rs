@@ -21,7 +21,7 @@ async fn log_in(site: &Site, app: &Value, query: &str) -> Option<User> {
     Some(User::new(&site.nodes, answer["access_token"].as_str()?.to_owned()).await)
 }
 
-/// Returns scopes as they appear in a code or a token.
+/// Encodes scopes as they appear inside an authorization code or a token.
 fn encoded(scopes: &str) -> String {
     BASE64_URL_SAFE_NO_PAD.encode(json!(scopes).to_string())
 }

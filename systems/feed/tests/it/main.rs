@@ -1,4 +1,5 @@
-//! Tests of the program. With `.ci/with-servers`, they use two nodes on PostgreSQL, Redis, and S3.
+//! The integration tests of `feed`. When run through `.ci/with-servers`, they use two nodes with
+//! PostgreSQL, Redis, and S3.
 
 mod attacks;
 mod clients;

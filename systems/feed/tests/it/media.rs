@@ -13,7 +13,7 @@ fn url(post: &Value) -> &str {
 }
 
 #[tokio::test]
-async fn the_type_is_detected_from_the_content_and_ranges_are_served() {
+async fn the_media_type_is_detected_from_the_content_and_range_requests_work() {
     let site = Site::start(EMPTY).await;
     let ada = site.user("ada").await;
     for file in ["<svg onload='alert(1)'/>", "<html><script>alert(1)</script>", ""] {
@@ -35,7 +35,7 @@ async fn the_type_is_detected_from_the_content_and_ranges_are_served() {
 }
 
 #[tokio::test]
-async fn files_without_a_post_are_deleted() {
+async fn unattached_media_files_are_deleted_unless_they_were_uploaded_recently() {
     let mut site = Site::start(EMPTY).await;
     let ada = site.user("ada").await;
     let kept = ada.post_file(IMAGE).await;
@@ -55,7 +55,7 @@ async fn files_without_a_post_are_deleted() {
 }
 
 #[tokio::test]
-async fn one_user_cannot_fill_the_disk() {
+async fn the_upload_quota_applies_per_user_even_to_concurrent_uploads() {
     let site = Site::start(&["--no-demo", "--quota", "1MB"]).await;
     let ada = site.user("ada").await;
     let bob = site.user("bob").await;
@@ -101,7 +101,7 @@ async fn begin_upload(site: &Site, user: &User, start: &str) -> TcpStream {
 }
 
 #[tokio::test]
-async fn uploads_that_never_end_harm_only_their_sender() {
+async fn unfinished_uploads_block_only_the_same_users_further_uploads() {
     let mut site = Site::start(EMPTY).await;
     site.nodes.truncate(1);
     let ada = site.user("ada").await;
@@ -117,7 +117,7 @@ async fn uploads_that_never_end_harm_only_their_sender() {
 }
 
 #[tokio::test]
-async fn a_form_that_never_reaches_its_file_is_refused_early() {
+async fn a_multipart_upload_with_an_endless_preamble_or_header_gets_400_early() {
     let site = Site::start(EMPTY).await;
     let bob = site.user("bob").await;
     for start in ["no boundary", "--cut\r\nendless: header"] {
@@ -137,7 +137,7 @@ async fn an_upload_succeeds_despite_a_large_ignored_field() {
 }
 
 #[tokio::test]
-async fn clients_that_never_read_block_nobody() {
+async fn stalled_media_downloads_do_not_block_other_requests() {
     let mut site = Site::start(EMPTY).await;
     site.nodes.truncate(1);
     let ada = site.user("ada").await;

@@ -1,4 +1,5 @@
-//! Compares feeds with those of a naive model, which must match whether posts are pushed or pulled.
+//! Compares the server's feeds with a naive model. The feeds must match the model whether posts are
+//! pushed or pulled.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,8 +14,8 @@ use crate::support::{EMPTY, FEED, Site, User, id, ids};
 /// A naive model of the changes that the server has acknowledged.
 #[derive(Default)]
 struct Model {
-    /// For each post, its author and the post that it shows, which is the post itself unless it is
-    /// a boost.
+    /// Maps a post's id to its author and to the id of the post to display. A boost displays the
+    /// boosted post, and any other post displays itself.
     posts: BTreeMap<i64, (i64, i64)>,
     /// For each `(follower, author)` pair, whether the follow shows boosts.
     follows: BTreeMap<(i64, i64), bool>,
@@ -92,8 +93,8 @@ async fn feeds_match_the_model_after_random_changes_and_after_a_rebuild() {
         }
     };
 
-    // Users have about three followers, so with thresholds of 3 and 4, they often switch between
-    // push and pull.
+    // Users have about three followers, so with a `pull_from` threshold of 3 or 4, their posts
+    // often switch between being pushed and being pulled.
     for threshold in [3, 0, 4, 100] {
         users[0].set(json!({ "pull_from": threshold })).await;
         let actors = users.iter().map(|me| (me, random.fork())).map(async |(me, mut random)| {
@@ -127,7 +128,7 @@ async fn feeds_match_the_model_after_random_changes_and_after_a_rebuild() {
 }
 
 #[tokio::test]
-async fn paging_during_new_posts_neither_skips_nor_repeats_one() {
+async fn paging_through_a_feed_while_posts_arrive_neither_skips_nor_repeats_a_post() {
     let site = Site::start(&[EMPTY, &["--pull-from", "2"]].concat()).await;
     let reader = site.user("ada").await;
     let authors = join_all(["b", "c", "d", "e"].map(|name| site.user(name))).await;

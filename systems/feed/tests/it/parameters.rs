@@ -65,7 +65,7 @@ const IGNORED: [(&str, &str); 11] = [
 ];
 
 #[tokio::test]
-async fn each_parameter_is_honored_or_rejected() {
+async fn supported_api_parameters_change_the_response_and_rejected_ones_get_422() {
     // Use a long ranking timeout. After a timeout, the feed falls back to chronological order, so
     // two identical requests could get different responses.
     let mut site = Site::start(&[EMPTY, &["--ranking-timeout", "25s"]].concat()).await;
@@ -132,8 +132,8 @@ async fn each_parameter_is_honored_or_rejected() {
     }
 }
 
-/// Reduces a response to what can be compared: the ids of a list, or an entity without the fields
-/// that differ in each response.
+/// Reduces a response to what can be compared. A list becomes its ids, and a single object loses
+/// the fields that differ in each response.
 fn comparable(mut answer: Value) -> Value {
     if answer.is_array() {
         return ids(&answer).into();
@@ -162,7 +162,7 @@ fn the_readme_names_each_ignored_parameter() {
 }
 
 #[tokio::test]
-async fn each_list_has_the_newest_event_first_and_honors_the_cursors() {
+async fn paginated_endpoints_list_the_newest_event_first_and_honor_cursors() {
     let site = Site::start(EMPTY).await;
     let ada = site.user("ada").await;
     let mut fans = Vec::new();

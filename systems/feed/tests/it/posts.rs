@@ -33,7 +33,8 @@ async fn reactions_count_once_and_can_be_taken_back() {
     let status = bob.react(post, "unfavourite").await;
     assert_eq!(json!(fields.map(|name| &status[name])), json!([0, 0, 0, false, false]));
 
-    // Neither liking the post again nor the author's own like adds to its ranking weight.
+    // The post's ranking weight must not grow when Bob likes the post a second time, or when Ada
+    // likes her own post.
     let weight = site.sql("select weight from posts").await;
     join_all([&ada, &bob].map(|user| user.react(post, "favourite"))).await;
     assert_eq!(site.sql("select weight from posts").await, weight);

@@ -1,4 +1,5 @@
-//! Each ranking signal affects the order, and the feed still works when the ranking does not.
+//! Checks that each ranking signal affects the order of posts, and that the feed still works if the
+//! ranking fails.
 
 use futures_util::future::join_all;
 use serde_json::json;
@@ -22,8 +23,8 @@ async fn posts_are_ranked_by_age_reactions_relationship_kind_and_diversity() {
         join_all(["a", "b", "c", "d", "e", "f", "g", "h"].map(|name| site.user(name))).await;
     join_all(authors.iter().map(|author| reader.follow(author))).await;
 
-    // Create the posts roughly from best to worst. Chronological order is then nearly the reverse
-    // of the expected one, so each signal has to overcome it.
+    // Create the posts roughly from best to worst. Newest-first order is then nearly the reverse of
+    // the expected order, so the test only passes if each ranking signal has an effect.
     let liked = authors[0].post("liked by many").await;
     join_all(authors.iter().map(|fan| fan.react(liked, "favourite"))).await;
     let of_friend = id(&authors[1].post_file(IMAGE).await);

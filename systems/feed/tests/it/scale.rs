@@ -1,4 +1,5 @@
-//! The benchmark. It needs `VOUSSOIR_LONG=1`, a release build, and a quiet machine.
+//! Benchmarks of reading feeds and writing posts. They need `VOUSSOIR_LONG=1`, a release build, and
+//! a quiet machine.
 
 use std::cell::Cell;
 use std::time::{Duration, Instant};
@@ -40,7 +41,7 @@ impl Bench {
     }
 
     /// Reads feeds at a fixed rate, and prints their latency. We measure from each request's
-    /// planned start, so that a stall shows up in the results (coordinated omission).
+    /// planned start, so that a stall shows up in the results. This avoids coordinated omission.
     async fn read(&self, title: &str, path: &str, rate: u32) {
         let cpu = || self.site.nodes.iter().map(Program::cpu).sum::<Duration>();
         let start = Instant::now();
@@ -123,9 +124,10 @@ impl Bench {
 }
 
 /// Measures the write throughput, which is limited because all writes take an id from the same row.
-/// The posts are pulled, so no fan-out competes with the writes.
+/// With `--pull-from 0`, posts are not copied into followers' timelines, so no fan-out competes
+/// with the writes.
 #[tokio::test]
-async fn changes_per_second() {
+async fn measures_likes_and_posts_per_second() {
     if !is_long() {
         return skip("a benchmark, only with VOUSSOIR_LONG");
     }
@@ -138,7 +140,7 @@ async fn changes_per_second() {
 }
 
 #[tokio::test]
-async fn feeds_arrive_while_posts_are_pushed() {
+async fn measures_feed_latency_during_fan_out_and_other_load() {
     if !is_long() {
         return skip("a benchmark, only with VOUSSOIR_LONG");
     }
@@ -169,7 +171,7 @@ async fn feeds_arrive_while_posts_are_pushed() {
         .await;
 
     // Give a bot 100,000 replies, and list its posts with `exclude_replies`. No post matches, so
-    // each request has to read all of them.
+    // each request has to read all 100,000 replies.
     let bot = bench.site.user("bot").await;
     let replies = format!(
         "with recursive numbers(n) as
@@ -185,8 +187,9 @@ async fn feeds_arrive_while_posts_are_pushed() {
         bench.read("feeds during these searches", "timelines/home", rate / 4),
     );
 
-    // Move the horizon past all posts, as if nobody had posted for two weeks, so that each page is
-    // pulled from all authors.
+    // Stored timelines contain only the posts after the `horizon` setting. Move it past all posts,
+    // as if nobody had posted for two weeks, so that each page must be assembled from the posts of
+    // all followed authors.
     bench.site.sql("update settings set horizon = (select max(id) from posts)").await;
     bench.read("feeds from before the horizon", "timelines/home", rate).await;
 

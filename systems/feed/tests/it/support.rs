@@ -15,8 +15,8 @@ pub(crate) const IMAGE: &[u8] = include_bytes!("../../web/avatar.png");
 pub(crate) const VIDEO: &[u8] = b"\0\0\0\x18ftypisom and so on";
 pub(crate) const EMPTY: &[&str] = &["--no-demo", "--limit", "100000/s"];
 
-/// An HTTP client that does not reuse connections, because each test has its own runtime, and tests
-/// kill nodes.
+/// An HTTP client that does not reuse connections. A pooled connection could be dead, because each
+/// test has its own runtime, and because tests kill nodes.
 pub(crate) static HTTP: LazyLock<Client> =
     LazyLock::new(|| Client::builder().pool_max_idle_per_host(0).no_proxy().build().unwrap());
 
@@ -63,8 +63,8 @@ impl Site {
 
     /// Runs a statement, and returns its first column.
     pub(crate) async fn sql(&self, text: &str) -> Vec<i64> {
-        // `Sql::new` takes only a `'static` string to prevent SQL injection. Tests have no
-        // untrusted input, so leak the text.
+        // To prevent SQL injection, `Sql::new` accepts only a `'static` string. Tests have no
+        // untrusted input, so leak the text to make it `'static`.
         self.db.all(Sql::new(text.to_owned().leak())).await.unwrap()
     }
 
@@ -153,7 +153,8 @@ impl User {
         }
     }
 
-    /// Reads the whole feed in small pages, through the `Link` header.
+    /// Returns the post ids of the whole feed, which it reads in small pages by following the
+    /// `Link` header.
     pub(crate) async fn feed(&self) -> Vec<i64> {
         ids(&self.all_pages("timelines/home?limit=7").await.into())
     }

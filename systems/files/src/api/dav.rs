@@ -1,4 +1,4 @@
-//! WebDAV, with classes 1, 2, and 3 of RFC 4918.
+//! WebDAV, with compliance classes 1, 2, and 3 of RFC 4918.
 //!
 //! Each request that changes something runs as one transaction, which also checks the request's
 //! conditions and locks. That is why we do not use a WebDAV library: it would copy and delete a
@@ -30,7 +30,8 @@ use crate::preconditions::{Preconditions, Verdict};
 use crate::subtrees::Transfer;
 use crate::tree::Tree;
 
-/// A WebDAV request with its tree and its parsed path and preconditions, but without its body.
+/// A WebDAV request without its body: the file tree that it accesses, and its parsed path and
+/// preconditions.
 struct Dav {
     tree: Tree,
     mount: Mount,

@@ -1,4 +1,4 @@
-//! Extractors for the tree, the path, and the preconditions of a request.
+//! axum extractors for a request's file tree, file path, and preconditions.
 
 use std::sync::Arc;
 

@@ -53,8 +53,8 @@ pub(super) async fn list(
     path: FilePath,
     Query(after): Query<After>,
 ) -> Result<Json<Value>> {
-    // Read the cursor before the entries. If the cursor were newer than the entries, the client
-    // would never learn of the changes in between.
+    // Read the sync cursor (from `counters`) before the entries. If the cursor were newer than the
+    // entries, the client would never learn of the changes in between.
     let counters = db::owners::counters(&tree.app.db, &tree.owner).await?;
     if !tree.get(&path).await?.is_folder() {
         return Err(Error::NotFound);

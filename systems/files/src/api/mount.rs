@@ -1,5 +1,5 @@
-//! Translates between URLs and paths, and makes sure that no URL escapes its mount (path
-//! traversal).
+//! Translates between URLs and file paths, and makes sure that no URL reaches a file outside the
+//! root of its `Mount` (path traversal).
 
 use percent_encoding::percent_decode_str;
 

@@ -72,7 +72,7 @@ pub(super) fn folder(mount: &Mount, folder: &FilePath, entries: &[Entry]) -> Pag
     Page::new(&title, STYLE, &body, "")
 }
 
-/// Tells the visitor of a link what went wrong.
+/// Returns an error page for the visitor of a share link.
 pub(super) fn error(error: Error) -> Response {
     let is_gone = matches!(error, Error::NotFound);
     let Problem { status, detail, headers, .. } = error.into();

@@ -53,7 +53,7 @@ pub(super) async fn revoke(tree: Tree, path: FilePath) -> Result<StatusCode> {
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// Serves a link as read-only WebDAV. Browsers get pages for folders and for errors.
+/// Serves a share link as read-only WebDAV. Browsers get HTML pages for folders and for errors.
 pub(super) async fn visit(
     State(app): State<Arc<App>>,
     client: ClientInfo,

@@ -87,8 +87,8 @@ pub(super) async fn discard(tree: Tree) -> Result<StatusCode> {
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// Reads a JSON body. We do not use an extractor, because it would read a large list of chunks into
-/// memory before the request has its bulkhead permit.
+/// Reads a JSON body. Handlers call this instead of using an extractor, because an extractor would
+/// read a large list of chunks into memory before the request has its bulkhead permit.
 async fn read_json<T: DeserializeOwned>(body: Body) -> Result<T> {
     let body = read_all(body, MAX_JSON).await?;
     serde_json::from_slice(&body).map_err(|error| problem::invalid_json(&error).into())

@@ -1,4 +1,4 @@
-//! One row for each chunk of each user.
+//! Queries on the `chunks` table, which has one row for each chunk of each user.
 
 use common::db::{self, Db, sql};
 
@@ -46,12 +46,11 @@ pub(crate) async fn exists(tx: &mut TreeTx, hash: &Hash) -> Result<bool> {
     tx.one(sql!("select count(*) from chunks where owner = :owner and hash = :hash", hash)).await
 }
 
-/// Returns those of the given chunks that a new version can safely use without uploading them
-/// again.
+/// Returns the chunks among `hashes` that a new file version can safely use without a new upload.
 ///
-/// After a backup is restored, the object of a chunk that no version uses may already have been
-/// deleted. So such a chunk is usable only if it was last confirmed in the current epoch, and has
-/// not expired.
+/// After a database backup is restored, a chunk that no version uses may have a row although its
+/// object has been deleted. So such a chunk is usable only if it has not expired, and was stored or
+/// confirmed since the last restore (in the current `epoch`).
 pub(crate) async fn usable(tx: &mut TreeTx, hashes: &[Hash]) -> Result<Vec<Status>> {
     let select = sql!(
         concat!(
@@ -68,8 +67,8 @@ pub(crate) async fn usable(tx: &mut TreeTx, hashes: &[Hash]) -> Result<Vec<Statu
     tx.all(select).await
 }
 
-/// Marks chunks that [`usable`] has returned as needed again, and as confirmed in the current
-/// epoch.
+/// Marks chunks as needed again, and as confirmed since the database was last restored (in the
+/// current `epoch`). Pass only chunks that [`usable`] has returned.
 pub(crate) async fn revive(tx: &mut TreeTx, hashes: impl Iterator<Item = &Hash>) -> Result<()> {
     let update = sql!(
         "update chunks set is_released = 0, epoch = :epoch
@@ -80,9 +79,9 @@ pub(crate) async fn revive(tx: &mut TreeTx, hashes: impl Iterator<Item = &Hash>)
     tx.execute(update).await.map(drop)
 }
 
-/// Extends `keep_until` for those of the given chunks that no version uses anymore, because
-/// database backups still refer to their objects. Inline chunks are skipped, because a backup
-/// contains their data.
+/// Extends `keep_until` for each chunk in `hashes` that no version uses anymore, because database
+/// backups still refer to the chunk's object. Inline chunks are skipped, because a backup contains
+/// their data.
 pub(crate) async fn keep_for_backups(tx: &mut TreeTx, hashes: &[Hash]) -> Result<()> {
     let update = sql!(
         concat!(
@@ -96,8 +95,9 @@ pub(crate) async fn keep_for_backups(tx: &mut TreeTx, hashes: &[Hash]) -> Result
     tx.execute(update).await.map(drop)
 }
 
-/// Marks those of the given chunks that no version or upload needs as released, and returns their
-/// sizes.
+/// Marks each chunk in `hashes` as released, unless a version or an upload still needs it. A
+/// released chunk costs no quota and awaits garbage collection. Returns the sizes of the newly
+/// released chunks.
 pub(crate) async fn release(tx: &mut TreeTx, hashes: &[Hash]) -> Result<Vec<u64>> {
     tx.all(sql!(
         concat!(
@@ -114,7 +114,7 @@ pub(crate) async fn release(tx: &mut TreeTx, hashes: &[Hash]) -> Result<Vec<u64>
     .await
 }
 
-/// Returns the released chunks that expire first.
+/// Returns up to `limit` released (unused) chunks, starting with the chunk that expires first.
 pub(crate) async fn oldest_released(tx: &mut TreeTx, limit: usize) -> Result<Vec<Status>> {
     tx.all(sql!(
         "select hash, size, object, is_released, keep_until from chunks

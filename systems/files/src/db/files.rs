@@ -9,7 +9,7 @@ use crate::path::FilePath;
 use crate::properties::Properties;
 use crate::quota::{PATH_STEP, ROW};
 
-/// The number of entries that one read returns.
+/// The maximum number of entries in one page of a listing.
 pub(crate) const PAGE: usize = 500;
 
 macro_rules! select_entries {
@@ -27,15 +27,15 @@ pub(crate) struct Extent {
     pub(crate) entries: usize,
     pub(crate) longest_path: usize,
     pub(crate) newest: Version,
-    /// The quota that adding one version for each entry would cost.
+    /// The bytes of quota that it would cost to add one version for each entry.
     pub(crate) fees: u64,
-    /// The quota that the properties of all entries cost.
+    /// The total size of the entries' properties, in bytes. It counts toward the quota.
     pub(crate) properties: u64,
 }
 
 db::from_row!(Extent { entries, longest_path, newest, fees, properties });
 
-/// Returns the entries of those paths that exist.
+/// Returns the entries at `paths`, skipping any path that does not exist.
 pub(crate) async fn find(db: &Db, owner: &Owner, paths: &[&FilePath]) -> Result<Vec<Entry>> {
     Ok(with_root(db.all(select(owner, paths)).await?, paths))
 }
@@ -55,7 +55,7 @@ fn with_root(mut entries: Vec<Entry>, paths: &[&FilePath]) -> Vec<Entry> {
     entries
 }
 
-/// Returns a page of the entries in a folder whose paths follow `after`.
+/// Returns up to `PAGE` of a folder's entries, sorted by path and starting after the path `after`.
 pub(crate) async fn children(
     db: &Db,
     owner: &Owner,

@@ -6,7 +6,7 @@ use super::{Result, TreeTx};
 use crate::hash::Hash;
 use crate::ids::{Owner, UploadId};
 
-/// The number of holds that one transaction ends.
+/// The maximum number of holds that one transaction deletes.
 const BATCH: usize = 5000;
 
 /// The holds to [`delete`].
@@ -17,7 +17,8 @@ pub(crate) enum Holds<'a> {
     Of(&'a UploadId),
 }
 
-/// Creates or extends holds. The hashes must be distinct.
+/// Creates holds on these chunks for `upload`, or renews the expiry of existing holds. The hashes
+/// must be distinct.
 pub(crate) async fn insert(
     tx: &mut TreeTx,
     upload: &UploadId,
@@ -44,7 +45,8 @@ pub(crate) async fn extend(tx: &mut TreeTx, upload: &UploadId) -> Result<()> {
     tx.execute(update).await.map(drop)
 }
 
-/// Removes an upload's holds on chunks that a version now uses, so that they no longer need a hold.
+/// Removes an upload's holds on these chunks. A file version now uses the chunks, so they no longer
+/// need a hold.
 pub(crate) async fn settle(tx: &mut TreeTx, upload: &UploadId, hashes: &[Hash]) -> Result<()> {
     let delete = sql!(
         "delete from holds where owner = :owner and hash in :hashes and upload = :upload",
@@ -54,7 +56,7 @@ pub(crate) async fn settle(tx: &mut TreeTx, upload: &UploadId, hashes: &[Hash]) 
     tx.execute(delete).await.map(drop)
 }
 
-/// Deletes a batch of holds, and returns their chunks.
+/// Deletes up to `BATCH` holds, and returns the hashes of the chunks that they held.
 pub(crate) async fn delete(tx: &mut TreeTx, holds: Holds<'_>) -> Result<Vec<Hash>> {
     macro_rules! delete_where {
         ($condition:literal) => {

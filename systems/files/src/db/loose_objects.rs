@@ -29,7 +29,7 @@ pub(crate) async fn adopt(tx: &mut TreeTx, object: &ObjectName) -> Result<bool> 
 }
 
 /// Marks an object for deletion, so that no chunk can adopt it anymore. Returns false if a chunk
-/// already has.
+/// has already adopted the object.
 pub(crate) async fn condemn(db: &Db, object: &ObjectName) -> Result<bool> {
     let update = sql!("update loose_objects set delete_after = 0 where object = :object", object);
     Ok(db.execute(update).await? == 1)

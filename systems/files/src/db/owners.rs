@@ -1,4 +1,5 @@
-//! One row of counters for each user. Locking that row locks the user's whole tree.
+//! The `owners` table, which has one row of counters for each user. Locking that row locks the
+//! user's whole file tree.
 
 use common::db::{self, Db, FromRow, Row, Tx, sql};
 
@@ -13,13 +14,15 @@ pub(crate) struct Counters {
     pub(crate) floor: Version,
     /// The bytes that count toward the quota.
     pub(crate) used: u64,
-    /// What the released chunks that still await deletion would cost if they counted toward the
-    /// quota.
+    /// The bytes in released chunks, which nothing uses any more and which await garbage
+    /// collection. They are measured like `used`, but do not count toward the quota.
     pub(crate) retained: u64,
-    /// The time by which all locks expire. After it, writes need not read the `locks` table.
+    /// The time by which all of the user's locks will have expired. After that time, writes need
+    /// not read the `locks` table.
     pub(crate) locks_until: i64,
-    /// The time by which all suspended share links expire. After it, writes need not check for
-    /// links to resume.
+    /// The time by which all of the user's suspended share links will have expired. A suspended
+    /// link resumes if a file returns to its path, and after this time, writes need not check for
+    /// that.
     pub(crate) saves_until: i64,
 }
 
@@ -71,7 +74,8 @@ pub(super) async fn update(tx: &mut Tx, owner: &Owner, counters: Counters) -> Re
     tx.execute(update).await.map(drop)
 }
 
-/// Returns the users who have expired holds, expired released chunks, or more than `max_retained`
+/// Returns the users who need garbage collection. These have an expired hold (an unfinished
+/// upload's claim on a chunk), an expired released (unused) chunk, or more than `max_retained`
 /// bytes of released chunks.
 pub(crate) async fn with_garbage(db: &Db, max_retained: u64) -> Result<Vec<Owner>> {
     db.all(sql!(

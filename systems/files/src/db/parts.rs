@@ -1,5 +1,5 @@
-//! The list of chunks that makes up each file content. Copies and restored versions share these
-//! rows.
+//! Queries on the `parts` table, which lists the chunks that make up a file's content. Copies and
+//! restored versions of a file share these rows.
 
 use std::ops::Range;
 
@@ -47,8 +47,8 @@ pub(crate) async fn exists(tx: &mut TreeTx, content: &ContentId) -> Result<bool>
     .await
 }
 
-/// Deletes the parts of those `contents` that no version uses. Returns the chunk hash of each
-/// deleted row.
+/// Deletes the parts of each content in `contents`, unless a file version still uses that content.
+/// Returns the chunk hash of each deleted row.
 pub(crate) async fn delete_unused(
     tx: &mut TreeTx,
     contents: impl Iterator<Item = &ContentId>,
@@ -63,8 +63,8 @@ pub(crate) async fn delete_unused(
     .await
 }
 
-/// Returns up to 32 parts of a content that overlap `range`, starting with the part that contains
-/// its first byte.
+/// Returns up to 32 parts of a file's content that overlap `range`, starting with the part that
+/// contains the byte `range.start`.
 pub(crate) async fn page(
     db: &Db,
     owner: &Owner,

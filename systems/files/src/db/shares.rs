@@ -1,5 +1,5 @@
-//! Share links. A link whose `ends` column is set is suspended: it does not work unless a file
-//! returns to its path before that time.
+//! Share links. A link whose `ends` column is set is suspended, and does not work. It is resumed if
+//! a file appears at its path again before the time in `ends`.
 
 use std::time::Duration;
 
@@ -77,8 +77,9 @@ pub(crate) async fn suspend(tx: &mut TreeTx, path: &FilePath, ends: i64) -> Resu
     Ok(tx.execute(update).await? == 1)
 }
 
-/// Resumes the suspended links whose files have returned in time. Links that end more than
-/// `horizon` from now are not resumed, because they were suspended while the clock was wrong.
+/// Resumes each suspended link whose path has a file again, unless its `ends` time has passed. A
+/// link whose `ends` is more than `horizon` from now is not resumed, because it was suspended while
+/// the clock was wrong.
 pub(crate) async fn resume(tx: &mut TreeTx, horizon: Duration) -> Result<()> {
     let update = sql!(
         "update shares set ends = null where owner = :owner and ends - :now between 1 and :horizon

@@ -1,4 +1,4 @@
-//! A transaction on the tree of one user.
+//! A transaction on one user's file tree.
 
 use std::sync::Arc;
 
@@ -11,9 +11,9 @@ use crate::ids::{LockToken, Owner, Version};
 use crate::lock::Lock;
 use crate::options::Policy;
 
-/// A transaction that locks its owner's row until the commit. A tree's changes therefore become
-/// visible in the order of their version numbers, and anything that the transaction has checked
-/// stays true. Dropping it rolls it back.
+/// A transaction on one user's file tree. It locks that user's row until the commit, so the tree's
+/// changes become visible in the order of their version numbers, and anything that the transaction
+/// has checked stays true. Dropping a `TreeTx` rolls the transaction back.
 pub(crate) struct TreeTx {
     pub(crate) owner: Owner,
     pub(crate) policy: Arc<Policy>,
@@ -22,7 +22,7 @@ pub(crate) struct TreeTx {
     pub(crate) now: i64,
     /// The owner's counters. Changes to them are written when the transaction commits.
     pub(crate) counters: Counters,
-    /// The WebDAV locks that were active at the start.
+    /// The WebDAV locks that were active when the transaction began.
     pub(crate) locks: Vec<Lock>,
     /// The lock tokens that the request has submitted.
     pub(crate) tokens: Vec<LockToken>,

@@ -96,7 +96,7 @@ pub(crate) async fn latest(tx: &mut TreeTx, path: &FilePath) -> Result<Option<(V
     .await
 }
 
-/// Returns the last version before a deletion began.
+/// Returns the version that the tree had just before the deletion that wrote the record `deletion`.
 pub(crate) async fn before_deletion(tx: &mut TreeTx, deletion: Version) -> Result<Version> {
     tx.one(sql!("select as_of from versions where owner = :owner and seq = :deletion", deletion))
         .await
@@ -146,8 +146,8 @@ pub(crate) async fn log_deleted(tx: &mut TreeTx, path: &FilePath) -> Result<u64>
     tx.execute(insert).await
 }
 
-/// Returns the number of entries that [`missing`] would return, up to `limit`, and the cost of
-/// restoring them.
+/// Returns the number of entries that [`missing`] would return, up to `limit`, and how many bytes
+/// of quota their rows would take if they were restored.
 pub(crate) async fn measure_missing(
     tx: &mut TreeTx,
     path: &FilePath,
@@ -199,8 +199,8 @@ pub(crate) async fn missing(
     .await
 }
 
-/// Returns a page of the versions of a subtree that are not current, each with whether it has more
-/// than `many` chunks.
+/// Returns a page of a subtree's old versions, which are those that no file or folder currently
+/// uses. Each version comes with a flag that says whether it has more than `many` chunks.
 pub(crate) async fn purgeable(
     tx: &mut TreeTx,
     path: &FilePath,

@@ -64,7 +64,7 @@ async fn invalid_input_gets_an_error_naming_the_field_and_changes_nothing() {
 }
 
 #[tokio::test]
-async fn clients_that_neither_read_nor_finish_only_block_their_own_account() {
+async fn stalled_downloads_and_uploads_block_only_their_own_account() {
     let node = start(&Data::new().with_objects(), &["--trust", "127.0.0.1"]);
     let device = async |name| Device::of(slice::from_ref(&node), name).await;
     let ada = device("ada").await;
@@ -78,8 +78,9 @@ async fn clients_that_neither_read_nor_finish_only_block_their_own_account() {
     for _ in 0..8 {
         stuck.push(begin_download(&bob, "/dav/huge", "").await);
     }
-    // Queue 257 more requests, which would exceed the node's total limit if they could all run.
-    // Fill each queue right after its stuck requests, before the server times those out.
+    // Send 257 more requests, which would exceed the node's total limit if they could all run. Do
+    // so right after the 8 stuck downloads, and again after the 8 stuck uploads, so that the stuck
+    // requests have not timed out yet.
     let downloads = fill_queue(&bob, "GET /dav/huge", "").await;
     for _ in 0..8 {
         stuck.push(bob.begin_put("/never", "content-length: 1000000\r\n").await);
@@ -169,14 +170,14 @@ async fn fill_queue(device: &Device, line: &str, headers: &str) -> Vec<TcpStream
 }
 
 #[tokio::test]
-async fn locks_links_and_the_work_of_one_request_are_bounded() {
+async fn too_many_locks_share_links_or_files_in_one_operation_get_413() {
     let site = Site::start(&[]);
     let ada = site.device("ada").await;
     ada.save("/big/file", "text", None).await;
     ada.lock("/locked", "0").await;
 
-    // Create the oversized folder only in the long run. In a debug build on a busy machine,
-    // measuring it can exceed the statement timeout.
+    // Create the oversized folder only if `VOUSSOIR_LONG` is set. In a debug build on a busy
+    // machine, the query for the folder's size can exceed the statement timeout.
     let entries = if is_long() { 99_999 } else { 1 };
     let db = database(&site.data).await;
     for (count, insert) in [
@@ -207,7 +208,7 @@ async fn locks_links_and_the_work_of_one_request_are_bounded() {
 }
 
 #[tokio::test]
-async fn a_purge_of_many_long_files_needs_little_memory() {
+async fn purging_old_versions_with_many_chunks_needs_little_memory() {
     if !is_long() {
         return skip("it writes 320,000 rows, so it needs VOUSSOIR_LONG=1");
     }

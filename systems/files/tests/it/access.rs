@@ -1,4 +1,4 @@
-//! Other users, visitors of links, and pages of other sites.
+//! Tests what other users, visitors of share links, and pages on other sites can access.
 
 use serde_json::json;
 use testing::status;
@@ -66,7 +66,8 @@ async fn knowing_a_hash_reveals_neither_another_users_chunk_nor_its_existence() 
         );
         assert_eq!(bob.missing(&hashes).await, hashes);
         bytes(bob.chunk(content)).await;
-        // Bob pays the full price either way: 6 bytes of content, and 512 for the row.
+        // Bob is charged the same quota whether or not Ada has the chunk: 6 bytes of content, and
+        // 512 for the row.
         assert_eq!(bob.used().await, used + 518);
     }
 

@@ -1,4 +1,4 @@
-//! Third-party clients, and the page.
+//! Tests the server with third-party WebDAV clients, and with its own web page.
 
 use std::fs::{self, File};
 use std::path::Path;
@@ -114,14 +114,14 @@ fn sync_two_folders(url: &str) {
 }
 
 #[test]
-fn litmus_passes_without_warnings_and_rclone_syncs() {
+fn the_litmus_webdav_suite_passes_without_warnings_and_rclone_syncs() {
     let site = Site::start(&[]);
     litmus(&site.nodes[0].url(""));
     sync_two_folders(&site.nodes[0].url(""));
 }
 
 #[test]
-fn webdav4_and_webdavclient3_work() {
+fn the_python_clients_webdav4_and_webdavclient3_work() {
     let site = Site::start(&[]);
     let directory = subdirectory(&site.data, "python");
     let arguments = [&site.nodes[0].url("/dav"), directory.to_str().unwrap()];
@@ -129,7 +129,7 @@ fn webdav4_and_webdavclient3_work() {
 }
 
 #[test]
-fn cadaver_works() {
+fn the_cadaver_webdav_client_works() {
     if !installed("cadaver") {
         return;
     }
@@ -174,7 +174,8 @@ fn cadaver_works() {
     assert_eq!(fs::read(home.join("down.bin")).unwrap(), random(1, 50_000));
 }
 
-/// rclone sends no condition, so the server cannot tell a conflict from an edit.
+/// rclone sends no precondition such as `If-Match`, so the server cannot tell a conflicting write
+/// from an ordinary edit.
 #[tokio::test]
 async fn content_that_rclone_overwrites_stays_in_the_history() {
     if !installed("rclone") {
@@ -199,7 +200,7 @@ async fn content_that_rclone_overwrites_stays_in_the_history() {
 }
 
 #[test]
-fn the_page_uploads_only_changes_and_renames_moves_and_restores() {
+fn the_web_page_uploads_only_changes_and_can_rename_move_and_restore_files() {
     let site = Site::start(&[]);
     client(
         "files-page.mjs",

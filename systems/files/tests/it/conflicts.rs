@@ -1,4 +1,4 @@
-//! Several devices of one user.
+//! Tests in which several devices of one user change and sync the same files.
 
 use std::time::Duration;
 
@@ -34,7 +34,7 @@ async fn devices_that_edit_or_create_the_same_file_all_keep_their_content() {
 }
 
 #[tokio::test]
-async fn the_longest_name_also_gets_a_conflict_copy() {
+async fn a_file_name_of_maximum_length_still_gets_a_conflict_copy() {
     let site = Site::start(&[]);
     let ada = site.device("ada").await;
     let path = format!("/{}.md", "橋".repeat(84));
@@ -44,7 +44,7 @@ async fn the_longest_name_also_gets_a_conflict_copy() {
 }
 
 #[tokio::test]
-async fn an_edit_wins_against_a_deletion_which_is_logged() {
+async fn an_edit_wins_over_a_concurrent_deletion_and_the_history_shows_both() {
     let site = Site::start(&[]);
     let ada = site.device("ada").await;
     let kinds =
@@ -100,7 +100,7 @@ async fn a_change_wakes_a_long_poll_immediately() {
 }
 
 #[tokio::test]
-async fn a_device_that_follows_parallel_writes_misses_no_change() {
+async fn a_device_that_polls_for_changes_during_parallel_writes_misses_no_change() {
     let site = Site::start(&[]);
     let ada = site.device("ada").await;
     let mut cursor = ada.cursor().await;
@@ -131,7 +131,7 @@ async fn a_device_that_follows_parallel_writes_misses_no_change() {
 }
 
 #[tokio::test]
-async fn a_device_that_has_missed_a_purged_deletion_must_list_again() {
+async fn a_change_cursor_from_before_a_purged_deletion_gets_410() {
     let site = Site::start(&[]);
     let ada = site.device("ada").await;
 

@@ -1,5 +1,5 @@
-//! The routes of the file storage, the methods of its WebDAV, and its probe, for the conformance
-//! suite.
+//! Describes the file storage system to the conformance suite: its API routes, its WebDAV methods,
+//! and a probe that checks whether the system works.
 
 use serde_json::json;
 use testing::conformance::{
@@ -10,8 +10,9 @@ use testing::{ensure, is_long};
 use crate::support::{FILES, hash};
 use crate::webdav::LOCK;
 
-/// The bytes that one client can store during an attack. This is the quota of 5 MB, plus the
-/// overhead of the database's pages and indexes, and the probe's files.
+/// The maximum number of bytes by which one attacking client may make the storage grow. This is the
+/// quota of 5 MB, plus room for the database's pages and indexes, and for the files that `probe`
+/// saves.
 const STORED: u64 = 9_000_000;
 
 #[test]
@@ -44,8 +45,8 @@ impl System for Files {
                 .depends_on(Dependency::Postgres, "db_up")
                 .depends_on(Dependency::Redis, "broadcast_up")
                 .depends_on(Dependency::Peer, "db_nodes");
-            // The S3 server is slow to start, so only the long run uses it. Otherwise, the nodes
-            // share a directory next to their data directories.
+            // The S3 server is slow to start, so use it only if `VOUSSOIR_LONG` is set. Otherwise,
+            // the nodes share a directory next to their data directories.
             description = if is_long() {
                 description.depends_on(Dependency::S3, "objects_up")
             } else {
@@ -66,8 +67,8 @@ impl System for Files {
         client.set("path", &format!("{folder}/file"));
         client.set("hash", &hash("chunk"));
         client.set("version", "2");
-        // Set a placeholder token, because the rate limit check puts `{link}` into URLs without
-        // declaring that it needs one.
+        // Set a placeholder for the share link's token. The suite's rate limit check uses URLs that
+        // contain `{link}`, but does not ask for a real link.
         client.set("link", "0");
         let size = if is_long() { 2_000_000 } else { 10_000 };
 
@@ -91,8 +92,8 @@ impl System for Files {
         Ok(())
     }
 
-    /// Saves a file, and finds it on another node. In the long run, the file is large enough to be
-    /// an object.
+    /// Saves a file, and reads it from another node. If `VOUSSOIR_LONG` is set, the file is large
+    /// enough to go to the object store instead of the database.
     async fn probe(&self, client: &Client) -> Result {
         let size = if is_long() { 20_000 } else { 4000 };
         let upload = Request::new("PUT /dav/probe").body(format!("{{unique}}{{text:{size}}}"));

@@ -14,7 +14,7 @@ use crate::support::{Device, bytes, each, large, object_names, start};
 #[derive(Debug, PartialEq)]
 struct Outcome {
     is_readable: bool,
-    /// Whether her other device gets the change, or is told to list all files again.
+    /// Whether Ada's other device gets the change, or is told to list all files again.
     is_synced: bool,
 }
 
@@ -32,8 +32,8 @@ async fn outrun_standby(server: &Postgres, data: &Data, node: &Program) -> Strin
     ada.cursor().await
 }
 
-/// Uploads the content of the abandoned upload again, and reports whether the file can be read and
-/// reaches other devices.
+/// Uploads a file with the same content as the upload that `outrun_standby` has deleted. Reports
+/// whether the file can be read, and whether it reaches other devices.
 async fn upload_again(node: &Program, cursor: &str) -> Outcome {
     let ada = Device::of(slice::from_ref(node), "ada").await;
     ada.put("/report", large("report")).await;
@@ -54,8 +54,9 @@ fn start_with_documented_option(data: &Data) -> Program {
     start(data, &[&documented_failover_step("files")])
 }
 
-/// Starts a node that takes over the objects. `--take-over-objects` needs the id in the object
-/// store's ownership mark, which an operator would copy from the log.
+/// Starts a node that makes its database the owner of the object store. `--take-over-objects` needs
+/// the id from the file in which the store records its current owner. An operator would copy that
+/// id from the log.
 fn take_over_objects(data: &Data) -> Program {
     let mark = fs::read(data.directory().join("files-objects").join(MARK)).unwrap();
     let mark: Value = serde_json::from_slice(&mark).unwrap();
@@ -67,7 +68,7 @@ async fn may_delete_objects(device: &Device) -> bool {
 }
 
 #[tokio::test]
-async fn with_a_new_epoch_uploads_are_readable_and_reach_other_devices() {
+async fn after_a_failover_with_a_new_epoch_uploads_are_readable_and_reach_other_devices() {
     let Some(server) = Postgres::start() else { return };
     let data = server.data();
     let mut node = start(&data, &[]);
@@ -79,8 +80,9 @@ async fn with_a_new_epoch_uploads_are_readable_and_reach_other_devices() {
 
     assert_eq!(upload_again(&node, &cursor).await, Outcome { is_readable: true, is_synced: true });
 
-    // With its new epoch, the database looks like a copy, so it is not allowed to delete objects
-    // until it takes them over.
+    // The failover procedure gives the database a new epoch, so it looks like a copy of the
+    // database that owns the object store. It may not delete objects until a node runs with
+    // `--take-over-objects`.
     let ada = Device::of(slice::from_ref(&node), "ada").await;
     assert!(!may_delete_objects(&ada).await);
 
@@ -90,7 +92,7 @@ async fn with_a_new_epoch_uploads_are_readable_and_reach_other_devices() {
 }
 
 #[tokio::test]
-async fn without_a_new_epoch_an_upload_is_unreadable_and_devices_miss_it() {
+async fn after_a_failover_without_a_new_epoch_an_upload_is_unreadable_and_not_synced() {
     let Some(server) = Postgres::start() else { return };
     let data = server.data();
     let mut node = start(&data, &[]);
@@ -105,7 +107,7 @@ async fn without_a_new_epoch_an_upload_is_unreadable_and_devices_miss_it() {
 }
 
 #[tokio::test]
-async fn a_new_epoch_does_not_help_a_node_that_was_not_stopped() {
+async fn after_a_failover_a_node_that_kept_running_loses_an_upload_despite_a_new_epoch() {
     let Some(server) = Postgres::start() else { return };
     let data = server.data();
     let node = start(&data, &[]);

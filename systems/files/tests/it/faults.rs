@@ -25,8 +25,8 @@ fn assert_intact(data: &Data) {
     assert!(verified.status.success(), "{verified:?}");
 }
 
-/// Uploads of the same few contents race with the garbage collection, which deletes these contents
-/// after each purge.
+/// Uploads race with the garbage collection. They keep storing the same few contents, which the
+/// garbage collection deletes each time the old versions are purged.
 #[tokio::test]
 async fn crashes_during_uploads_and_deletions_lose_nothing() {
     let mut site = Site::start(&GC_OFTEN);
@@ -47,8 +47,9 @@ async fn crashes_during_uploads_and_deletions_lose_nothing() {
 
     let writers = (0..3).map(async |writer| {
         for step in (0..).take_while(|_| !is_over.get()) {
-            // Every fourth file is kept, and gets unique content. The others share 30 contents,
-            // which no kept file uses, so the garbage collection can delete them.
+            // Every fourth file is kept, and gets unique content. The other files share 30
+            // contents. No kept file uses those contents, so the garbage collection can delete
+            // them.
             let kept = step % 4 == 0;
             let seed = if kept { 1000 + 3 * step + writer } else { step % 40 };
             let path = format!("/{seed}-{writer}-{step}");
@@ -128,7 +129,8 @@ async fn a_garbage_collection_that_is_killed_continues_after_the_restart() {
     let hashes: Vec<_> = chunks.iter().map(hash).collect();
     assert_eq!(ada.missing(&hashes).await, hashes);
     eventually("the deletion ends", async || object_names(&site.data).await.len() == 1).await;
-    // Only `/file` is left: its content, and one row each for its version, part, and chunk.
+    // Only `/file` is left. The quota counts its 20,000 bytes, plus 512 bytes for each of three
+    // database rows: its version, part, and chunk.
     assert_eq!(ada.used().await, 3 * 512 + 20_000);
     assert!(ada.get("/file").await == large("text").as_bytes());
 }
@@ -159,7 +161,7 @@ async fn a_full_disk_refuses_uploads_and_keeps_all_versions() {
 }
 
 #[tokio::test]
-async fn a_clock_that_jumps_by_a_year_loses_no_version() {
+async fn no_file_version_is_lost_when_the_clock_jumps_by_a_year() {
     let Some(clock) = FakeClock::new("+0") else { return };
     let data = Data::local();
     let node = clock.start(FILES, &data, &[&OPTIONS[..], &GC_OFTEN].concat());
@@ -234,14 +236,15 @@ async fn a_damaged_chunk_gives_an_error_until_it_is_uploaded_again() {
         ada.put(path, content.clone()).await;
     }
     assert!(ada.get("/late").await == (good + &flipped).as_bytes());
-    // The three uploads add one version each, but repairing the chunks costs nothing.
+    // Each of the three uploads adds a version, which counts as 512 bytes. Repairing the chunks
+    // uses no extra quota.
     assert_eq!(ada.used().await, used + 3 * 512);
     assert_intact(&site.data);
 }
 
 #[cfg(unix)]
 #[tokio::test]
-async fn verify_names_all_files_that_the_disk_cannot_read() {
+async fn the_verify_option_lists_all_files_whose_objects_are_unreadable() {
     let data = Data::local();
     let node = [start(&data, &[])];
     let ada = Device::of(&node, "ada").await;
@@ -265,7 +268,7 @@ async fn verify_names_all_files_that_the_disk_cannot_read() {
 }
 
 #[tokio::test]
-async fn a_restored_database_has_all_its_files_and_rejects_old_cursors() {
+async fn a_restored_database_has_all_backed_up_files_and_rejects_old_sync_cursors() {
     let data = Data::local();
     let place = Data::local();
     let mut node = start(&data, &[]);
@@ -297,8 +300,8 @@ async fn a_restored_database_has_all_its_files_and_rejects_old_cursors() {
     ada.put("/other", unused.clone()).await;
     assert!(ada.get("/other").await == unused);
 
-    // The new version reuses the version number in the old cursor, so only the epoch shows that the
-    // cursor is stale.
+    // The upload above got the same version number that the old cursor contains. Only the
+    // database's epoch, which changes with each restore, shows that the cursor is stale.
     assert_eq!(ada.status(&format!("GET /changes?since={cursor}")).await, 410);
     assert_eq!(ada.status(&format!("DELETE /files/other?since={cursor}")).await, 410);
 

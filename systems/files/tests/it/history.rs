@@ -50,8 +50,8 @@ async fn a_folder_deleted_file_by_file_is_restored_without_replacing_newer_files
     }
     ada.save("/a/2", "new", None).await;
     ada.save("/a/z", "new", None).await;
-    // Purge the version that created the folder `/a/b`, but keep that of its file, so that the
-    // restore has to recreate the folder.
+    // Purge the version that created the folder `/a/b`, but keep the version of the file `/a/b/3`,
+    // so that the restore has to recreate the folder.
     let folder = &ada.json("GET /versions/a/b").await[3];
     ada.ok(&format!("DELETE /versions/a/b?version={}", folder["version"])).await;
 

@@ -1,4 +1,4 @@
-//! The used quota equals what its owner can see and release.
+//! Checks that a user's quota is charged for exactly the data that the user can see and delete.
 
 use std::collections::{HashMap, HashSet};
 
@@ -18,7 +18,7 @@ const ROW: u64 = 512;
 type Chunks = Vec<(String, u64)>;
 
 #[tokio::test]
-async fn the_used_quota_always_equals_what_the_owner_can_see_and_release() {
+async fn the_used_quota_always_matches_the_data_that_the_owner_can_see_and_delete() {
     let (seeds, steps) = if is_long() { (0..16, 600) } else { (0..2, 150) };
     for seed in seeds {
         println!("seed {seed}");
@@ -64,7 +64,7 @@ enum Fate {
 struct User {
     device: Device,
     random: Rng,
-    /// The chunks of each `ETag`.
+    /// The chunks of each file content, keyed by the content's `ETag`.
     contents: HashMap<String, Chunks>,
     /// The sizes of the chunks that unfinished uploads hold, by hash. These chunks were uploaded or
     /// passed to `POST /missing`, and no save has used them since.
@@ -93,15 +93,16 @@ impl User {
         (0..self.random.usize(1..=2)).map(|_| names[self.random.usize(..4)]).collect()
     }
 
-    /// Returns one of a few contents, so that they often repeat. Each is a single chunk.
+    /// Returns one of nine fixed file contents at random, so that uploads often have the same
+    /// content. Each fits into a single chunk.
     fn content(&mut self) -> Vec<u8> {
         let sizes = [1, 4000, 16_384, 20_000, 20_000, 35_000, 35_000, 60_000, 90_000];
         let seed = self.random.usize(..sizes.len());
         random(seed as u64, sizes[seed])
     }
 
-    /// Records a list of chunks under its `ETag`, so that `check` can compute the cost of a version
-    /// with this content.
+    /// Records a file's chunks under the file's `ETag`, so that `check` can compute how much quota
+    /// a version with this content uses.
     fn learn(&mut self, chunks: &[&[u8]]) -> Chunks {
         let chunks: Chunks = chunks.iter().map(|chunk| (hash(chunk), chunk.len() as u64)).collect();
         let all: String = chunks.iter().map(|(hash, _)| hash.as_str()).collect();
@@ -217,7 +218,8 @@ impl User {
         self.note(read_status(&mut connection).await);
     }
 
-    /// Uploads as the page does, but may stop after any step.
+    /// Uploads a file chunk by chunk, as the web page does, but randomly skips some chunks or the
+    /// final save.
     async fn send_chunks(&mut self, path: &str) {
         let device = self.device.clone();
         let contents: Vec<_> = (0..self.random.usize(1..=3)).map(|_| self.content()).collect();
@@ -262,8 +264,9 @@ impl User {
         self.device.ok("DELETE /versions").await;
     }
 
-    /// Computes the expected quota from the history, the properties, and the unfinished uploads,
-    /// with the costs listed in the README, and compares it with the server's number.
+    /// Computes how much quota should be in use, and asserts that the server reports the same
+    /// number. It adds up the version history, the WebDAV properties, and the unfinished uploads,
+    /// at the sizes that the README lists.
     async fn check(&mut self, after: &str) {
         let device = &self.device;
         let (history, listing, unfinished, used) = tokio::join!(
@@ -288,8 +291,8 @@ impl User {
     }
 }
 
-/// Returns the quota that the dead properties in a listing cost. Each entry's properties cost the
-/// length of their JSON list, minus its two brackets.
+/// Returns how many bytes of quota the client-defined ("dead") WebDAV properties in a listing use.
+/// For each entry, that is the length of its properties as a JSON list, without the two brackets.
 fn properties(listing: &str) -> u64 {
     let document = roxmltree::Document::parse(listing).unwrap();
     let lists = document.descendants().filter(|node| node.has_tag_name(("DAV:", "prop")));
@@ -331,7 +334,7 @@ async fn a_large_upload_that_fails_halfway_leaves_no_objects_and_no_used_quota()
 }
 
 #[tokio::test]
-async fn a_failed_upload_leaves_the_chunks_that_another_one_needs() {
+async fn a_failed_upload_keeps_the_chunks_that_another_upload_needs() {
     let site = Site::start(&[]);
     let ada = site.device("ada").await;
     let content = random(1, 8_100_000);
@@ -363,7 +366,7 @@ async fn an_upload_that_cannot_fit_is_refused_before_it_is_sent() {
 }
 
 #[tokio::test]
-async fn purging_frees_the_quota_and_retained_chunks_stay_within_its_size() {
+async fn purging_frees_the_quota_and_chunks_kept_for_backups_do_not_exceed_the_quota() {
     let site = Site::start(&["--quota", "100kB"]);
     let ada = site.device("ada").await;
     for seed in 0..4 {
@@ -382,7 +385,7 @@ async fn purging_frees_the_quota_and_retained_chunks_stay_within_its_size() {
 }
 
 #[tokio::test]
-async fn a_user_without_space_can_still_delete() {
+async fn a_user_whose_quota_is_full_can_still_delete_files() {
     let site = Site::start(&["--quota", "2048"]);
     let ada = site.device("ada").await;
     for line in ["MKCOL /dav/a", "PUT /dav/a/b", "PUT /dav/a/c"] {

@@ -1,4 +1,5 @@
-//! The requests with which editors save, and what they do to a share link.
+//! Replays the requests that editors send to save a file, and checks what happens to the file's
+//! share link.
 
 use std::slice;
 
@@ -36,7 +37,7 @@ async fn write_like_windows(ada: &Device, path: &str, content: &'static str) {
 }
 
 #[tokio::test]
-async fn office_saves_in_place_and_through_temporary_files() {
+async fn microsoft_office_can_save_in_place_and_through_temporary_files() {
     let site = Site::start(&[]);
     let ada = site.device("ada").await;
     ada.put("/plan.docx", "old").await;
@@ -117,10 +118,10 @@ async fn finder_replaces_a_file_and_apps_save_through_a_temporary_folder() {
     assert_eq!(ada.paths("").await, ["/._Übung.txt", "/Übung.txt"]);
 }
 
-/// Combines both ways to remove a shared file with five ways to put a file back, after 30 and after
-/// 61 seconds.
+/// Tries each combination of two ways to remove a shared file and five ways to put a file back at
+/// its path, once after 30 seconds and once after 61.
 #[tokio::test]
-async fn a_link_survives_only_if_its_file_returns_within_a_minute() {
+async fn a_share_link_survives_only_if_its_removed_file_is_put_back_within_a_minute() {
     let Some(clock) = FakeClock::new("+0") else { return };
     let node = clock.start(FILES, &Data::local(), &OPTIONS);
     let ada = Device::of(slice::from_ref(&node), "ada").await;
@@ -155,7 +156,7 @@ async fn a_link_survives_only_if_its_file_returns_within_a_minute() {
 }
 
 #[tokio::test]
-async fn a_suspended_link_is_not_resumed_by_a_folder_another_user_or_after_revoking() {
+async fn a_deleted_files_link_stays_dead_if_revoked_or_a_folder_or_other_user_takes_the_path() {
     let site = Site::start(&[]);
     let ada = site.device("ada").await;
     let mut links = Vec::new();
@@ -175,7 +176,7 @@ async fn a_suspended_link_is_not_resumed_by_a_folder_another_user_or_after_revok
 }
 
 #[tokio::test]
-async fn a_stalled_link_request_cannot_see_a_folder_that_replaced_the_shared_one() {
+async fn a_stalled_share_link_request_cannot_see_a_folder_that_replaced_the_shared_folder() {
     let site = Site::start(&[]);
     let ada = site.device("ada").await;
     ada.ok("MKCOL /dav/open").await;

@@ -70,7 +70,8 @@ fn curl(url: &str) -> Command {
     command
 }
 
-/// Passes a large file to `send`. Each megabyte begins with its number, so no chunk repeats.
+/// Generates a large file, and passes it to `send` one megabyte at a time. Each megabyte begins
+/// with its index, so that no two chunks are equal.
 fn generate(megabytes: usize, mut send: impl FnMut(&[u8])) {
     let mut pool = random(1, 19 * MB);
     for number in 0..megabytes {
@@ -97,7 +98,7 @@ fn put_large(url: &str, token: &str, megabytes: usize) {
 }
 
 #[tokio::test]
-async fn one_large_file() {
+async fn benchmark_transfers_of_one_large_file_against_rclone() {
     if !installed("curl") || !installed("rclone") {
         return;
     }
@@ -139,7 +140,7 @@ async fn one_large_file() {
 }
 
 #[tokio::test]
-async fn many_small_files() {
+async fn benchmark_transfers_of_many_small_files_against_rclone() {
     if !installed("curl") || !installed("rclone") {
         return;
     }
@@ -157,8 +158,8 @@ async fn many_small_files() {
     ];
 
     let [theirs, ours] = servers.map(|(name, url, process)| {
-        // Use curl as the client, because with rclone, we would mostly measure its 10 ms pause
-        // between requests.
+        // Use curl as the client. With rclone as the client, we would mostly measure rclone's 10 ms
+        // pause between requests.
         let names = format!("[0-{}]", count - 1);
         let run = |what: &str, command: &mut Command| {
             let before = cpu(process);
@@ -188,8 +189,8 @@ async fn many_small_files() {
     );
 }
 
-/// Checks the number of database round trips, on which the upload speed depends. Unlike the speed
-/// itself, that number is the same on any machine.
+/// Counts the database round trips of an upload, because they determine the upload speed. Unlike
+/// the speed, the count is the same on any machine.
 #[tokio::test]
 async fn a_small_upload_takes_one_transaction_with_few_statements() {
     let node = start(&Data::local(), &[]);
@@ -210,7 +211,7 @@ async fn a_small_upload_takes_one_transaction_with_few_statements() {
 
 /// Four uploads share 300 kbit/s, so they take longer than any of the server's timeouts.
 #[tokio::test]
-async fn uploads_finish_on_a_slow_line() {
+async fn uploads_finish_on_a_slow_connection() {
     if !is_long() {
         return skip("it takes 107 s, so it needs VOUSSOIR_LONG=1");
     }
@@ -234,7 +235,7 @@ async fn uploads_finish_on_a_slow_line() {
 }
 
 #[tokio::test]
-async fn a_changed_byte_costs_at_most_two_chunks() {
+async fn changing_one_byte_of_a_large_file_stores_at_most_two_new_chunks() {
     if !is_long() {
         return skip("it needs VOUSSOIR_LONG=1");
     }

@@ -44,11 +44,12 @@ async fn range_requests_work_across_chunks_and_across_pages_of_the_chunk_list() 
     ada.put("/empty", "").await;
     assert_eq!(ada.get("/empty").await, b"");
 
-    // With 300 chunks, this version is large enough to end a purge's transaction. The purge must
-    // still continue, and remove the deletion record, too.
+    // A purge deletes at most one large version per transaction, and 300 chunks make this version
+    // large. The purge must continue in a new transaction, and also remove the record of the
+    // deletion.
     ada.ok("DELETE /dav/file").await;
     assert_eq!(ada.json("DELETE /versions").await["purged"], 2);
-    // Only the version of `/empty` is left.
+    // Only the version of `/empty` is left. Its database row counts as 512 bytes.
     assert_eq!(ada.used().await, 512);
 }
 
@@ -128,13 +129,13 @@ async fn only_chunks_that_nobody_needs_are_deleted() {
 }
 
 #[tokio::test]
-async fn a_chunk_that_an_upload_relies_on_outlives_its_last_version() {
+async fn a_chunk_that_an_upload_relies_on_is_kept_after_all_versions_using_it_are_purged() {
     let site = Site::start(&GC_OFTEN);
     let ada = site.device("ada").await;
     let content = large("content");
     ada.put("/old", content.clone()).await;
-    // Nothing holds this second chunk, so its deletion tells us when the garbage collection has
-    // run.
+    // Upload a second chunk as a marker. No upload will rely on it, so its deletion tells us when
+    // the garbage collection has run.
     ada.put("/old", large("marker")).await;
     assert!(ada.missing(&[hash(&content)]).await.is_empty());
 
@@ -146,13 +147,14 @@ async fn a_chunk_that_an_upload_relies_on_outlives_its_last_version() {
 }
 
 #[tokio::test]
-async fn concurrent_uploads_of_one_content_store_it_once() {
+async fn concurrent_uploads_of_the_same_content_store_one_copy() {
     let site = Site::start(&[]);
     let ada = site.device("ada").await;
     let paths = ["/a", "/b", "/c", "/d", "/e", "/f"];
     join_all(paths.map(|path| ada.put(path, random(1, 100_000)))).await;
 
     assert_eq!(object_names(&site.data).await.len(), 1);
-    // The content is charged once, plus rows for its chunk, its part, and the six versions.
+    // The content is charged once. In addition, each database row counts as 512 bytes: one for the
+    // chunk, one for the part, and six for the versions.
     assert_eq!(ada.used().await, 100_000 + (2 + 6) * 512);
 }

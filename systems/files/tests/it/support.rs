@@ -1,4 +1,4 @@
-//! Nodes, devices, and their requests.
+//! Test helpers that start nodes, and send requests to them as a user's device.
 
 use std::path::PathBuf;
 use std::process::{Command, Output};
@@ -22,7 +22,8 @@ pub(crate) const OPTIONS: [&str; 2] = ["--demo-password", "secret"];
 /// Makes each node collect garbage ten times per second.
 pub(crate) const GC_OFTEN: [&str; 2] = ["--keep-purged", "0s"];
 
-/// One node with SQLite and a directory, or two nodes with the servers of the environment.
+/// A running system under test. It has one node with SQLite and a local directory by default, or
+/// two nodes if the environment provides PostgreSQL.
 pub(crate) struct Site {
     pub(crate) data: Data,
     pub(crate) nodes: Vec<Program>,
@@ -85,7 +86,8 @@ pub(crate) fn large(word: &str) -> String {
     word.repeat(20_000 / word.len())
 }
 
-/// Returns a new directory that is deleted with the data.
+/// Creates a subdirectory in the temporary directory of `data`, so that it is deleted together with
+/// `data`.
 pub(crate) fn subdirectory(data: &Data, name: &str) -> PathBuf {
     let directory = data.directory().join(name);
     std::fs::create_dir_all(&directory).unwrap();
@@ -224,7 +226,8 @@ impl Device {
         self.request(&format!("PUT /files{path}")).json(&json!({ "chunks": chunks, "base": base }))
     }
 
-    /// Uploads as the page does, and returns the new entry.
+    /// Uploads a file as the web page does: first its content as a chunk, and then its list of
+    /// chunks. Returns the file's new entry.
     pub(crate) async fn save(&self, path: &str, content: &str, base: Option<&str>) -> Value {
         bytes(self.chunk(content)).await;
         ok(self.list_of(path, &[hash(content)], base)).await

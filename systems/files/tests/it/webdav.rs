@@ -1,4 +1,4 @@
-//! The parts of WebDAV that litmus does not check.
+//! Tests the parts of WebDAV that the `litmus` compliance suite does not check.
 
 use common::db::sql;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
@@ -12,7 +12,7 @@ pub(crate) const LOCK: &str = r#"<lockinfo xmlns="DAV:"><lockscope><exclusive/><
     <locktype><write/></locktype><owner>the laptop</owner></lockinfo>"#;
 
 #[tokio::test]
-async fn no_character_in_a_name_has_a_special_meaning() {
+async fn special_characters_in_file_names_are_treated_literally() {
     let site = Site::start(&[]);
     let ada = site.device("ada").await;
 
@@ -25,8 +25,8 @@ async fn no_character_in_a_name_has_a_special_meaning() {
         ada.put(&format!("/{url}/{url}"), *name).await;
     }
 
-    // Move and delete the folders one by one. Their names are similar, so an operation that matched
-    // too much would break a later one.
+    // Move and delete the folders one by one. Their names are similar, so if an operation also
+    // matched another folder's name, the checks for that folder would fail later.
     for (name, url) in names.iter().zip(&urls) {
         assert_eq!(ada.transfer("MOVE", &format!("/{url}"), &format!("/new{url}")).await, 201);
         assert_eq!(ada.paths(&format!("/new{url}")).await, [format!("/new{name}/{name}")]);
@@ -77,8 +77,8 @@ async fn nfc_and_nfd_spellings_are_the_same_name_on_all_routes() {
         assert_eq!(ada.share(other).await, link);
         assert_eq!(text(ada.anonymous(&format!("GET {link}{other}"))).await, "new");
 
-        // The response must use the same normalization form as the request, because clients look
-        // for their own spelling.
+        // The response must use the same Unicode normalization form as the request, because clients
+        // look for the path as they spelled it.
         let listing = ada.ok(&format!("PROPFIND /dav{other}")).await;
         assert!(listing.contains(&format!("<D:href>/dav{other}/</D:href>")), "{listing}");
 
@@ -90,7 +90,7 @@ async fn nfc_and_nfd_spellings_are_the_same_name_on_all_routes() {
 }
 
 #[tokio::test]
-async fn each_method_gives_the_status_that_the_rfcs_demand() {
+async fn webdav_edge_cases_get_the_status_codes_that_the_rfcs_require() {
     const OLD: &str = "Thu, 01 Jan 1970 00:00:59 GMT";
     const THEN: &str = "Thu, 01 Jan 1970 00:01:00 GMT";
     let site = Site::start(&[]);
@@ -209,7 +209,7 @@ async fn a_listing_has_the_depth_and_the_properties_that_were_asked_for() {
 }
 
 #[tokio::test]
-async fn properties_change_together_or_not_at_all_and_keep_their_xml() {
+async fn proppatch_is_atomic_and_preserves_the_xml_of_property_values() {
     let site = Site::start(&[]);
     let ada = site.device("ada").await;
     ada.put("/f", "text").await;
@@ -258,8 +258,8 @@ async fn a_folder_lock_blocks_adding_or_removing_members_and_removing_ancestors(
     let refused = text(ada.request("LOCK /dav/a").body(LOCK)).await;
     assert!(refused.contains("423 Locked") && refused.contains("424 Failed"), "{refused}");
 
-    // Move the locked folder with its token. The lock must neither move along, nor remain on the
-    // old path.
+    // Move the parent of the locked folder, presenting the lock token. The lock must neither move
+    // along, nor remain on the old path.
     let request = ada.request("MOVE /dav/a").header("destination", "/dav/moved");
     bytes(request.header("if", format!("</dav/a/b/> ({token})"))).await;
     ada.ok("DELETE /dav/moved").await;
@@ -267,7 +267,7 @@ async fn a_folder_lock_blocks_adding_or_removing_members_and_removing_ancestors(
 }
 
 #[tokio::test]
-async fn a_lock_holds_against_an_upload_that_began_before_it() {
+async fn a_lock_also_blocks_an_upload_that_was_already_in_progress() {
     let site = Site::start(&[]);
     let ada = site.device("ada").await;
     for size in [4, 40_000] {
@@ -306,7 +306,7 @@ async fn an_upload_that_breaks_off_never_replaces_a_file() {
 }
 
 #[tokio::test]
-async fn a_lock_holds_on_all_nodes_and_routes_but_not_for_other_users() {
+async fn a_lock_applies_across_nodes_and_apis_but_not_to_another_users_file_at_the_same_path() {
     let site = Site::start(&[]);
     let ada = site.device("ada").await;
     let bob = site.device("bob").await;

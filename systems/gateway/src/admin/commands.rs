@@ -1,4 +1,4 @@
-//! The metrics and the commands of the console.
+//! The handlers for the console's metrics and commands.
 
 use std::sync::Arc;
 

@@ -3,7 +3,7 @@
 //! The cache never accepts a token that the full check would reject. That check depends only on:
 //!
 //! * The token. An entry's key is the SHA-256 hash of the whole token, including its signature.
-//! * The issuer's keys and our options. Each version of them has its own cache.
+//! * The issuer's keys and the gateway's options. When either changes, a new cache is used.
 //! * The time. A token is valid for one unbroken period, and a cache entry is used only from the
 //!   moment at which the token was accepted until its `exp`. The token's `nbf` ("not before")
 //!   therefore holds even if the clock goes backward.
@@ -24,7 +24,8 @@ const CAPACITY_BYTES: u64 = 8 << 20;
 /// it.
 const ENTRY_BYTES: u64 = 384;
 
-/// The clients of recently accepted tokens. All times are seconds since the Unix epoch.
+/// A cache from recently accepted tokens to the identities of their clients. All times are seconds
+/// since the Unix epoch.
 #[derive(Debug)]
 pub(super) struct TokenCache(Cache<Vec<u8>, Entry>);
 
@@ -64,7 +65,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cached_token_is_valid_only_from_its_check_until_its_expiry() {
+    fn a_cached_token_is_valid_only_between_its_verification_and_its_expiry() {
         let cache = TokenCache::new().unwrap();
         cache.insert("token", identity(Vec::new()), 100..200);
 

@@ -8,7 +8,8 @@ use std::time::Duration;
 use tokio::time::{Instant, Sleep, sleep};
 
 /// Enforces a minimum transfer rate with a time allowance. Waiting for the client uses the
-/// allowance up, and each transferred byte adds `per_byte` to it, up to `longest_pause`.
+/// allowance up. Each transferred byte adds `per_byte` to the allowance, which is capped at
+/// `longest_pause`.
 #[derive(Debug)]
 pub(crate) struct MinRate {
     longest_pause: Duration,
@@ -20,15 +21,15 @@ pub(crate) struct MinRate {
 }
 
 impl MinRate {
-    /// Creates a minimum rate. With 0 bytes per second, it only limits pauses.
+    /// Creates a minimum rate. If `bytes_per_second` is 0, only the length of pauses is limited.
     pub(crate) fn new(longest_pause: Duration, bytes_per_second: u32) -> Self {
         let per_byte =
             Duration::from_secs(1).checked_div(bytes_per_second).unwrap_or(longest_pause);
         Self { longest_pause, per_byte, left: longest_pause, timer: None }
     }
 
-    /// Records that the gateway is waiting for bytes, and returns whether the time is up. If not,
-    /// wakes the task when it is.
+    /// Records that the gateway is waiting for bytes, and returns whether the time allowance is
+    /// used up. If some time is left, the task is woken when that time runs out.
     pub(crate) fn is_late(&mut self, cx: &mut Context<'_>) -> bool {
         self.timer.get_or_insert_with(|| Box::pin(sleep(self.left))).as_mut().poll(cx).is_ready()
     }

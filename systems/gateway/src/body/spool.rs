@@ -1,10 +1,10 @@
 //! A queue for the unread bytes of one body: the newest in memory, and older ones in a temporary
 //! file.
 //!
-//! The writer appends to a block in memory. If that is full, the writer can wait for the reader, or
-//! *spill* the block to the file. The reader takes the blocks of the file first, and then whatever
-//! is in memory. Blocks of the file are reused, so the file is only as large as the reader has ever
-//! been behind.
+//! The writer appends to a block in memory. If that block is full, the writer can wait for the
+//! reader, or *spill* the block to the file. The reader takes the blocks of the file first, and
+//! then whatever is in memory. Blocks of the file are reused, so the file only grows to the largest
+//! amount of data that was unread at one time.
 
 use std::collections::VecDeque;
 use std::io::{self, ErrorKind};
@@ -125,8 +125,8 @@ impl SpoolWriter {
         data.advance(count);
     }
 
-    /// Moves the block in memory to the file, if it is full. Returns `false` if it must stay in
-    /// memory.
+    /// Moves the in-memory block to the file, if the block is full. Returns `false` if the block
+    /// could not be written, and must stay in memory.
     pub(crate) async fn spill(&mut self) -> bool {
         // After an error, try the disk again only if it was merely full. A hung disk would delay
         // every block by a timeout, and a write that has timed out may still happen later,

@@ -1,5 +1,5 @@
-//! The temporary file of a spool. It has no name, so it disappears with its last handle, even after
-//! a crash.
+//! The temporary file in which a spool buffers a body. The file has no name, so it disappears when
+//! its last handle is closed, even after a crash.
 
 use std::fs::File;
 use std::io::{self, ErrorKind};
@@ -29,8 +29,8 @@ pub(super) struct TempFile(Arc<Shared>);
 
 #[derive(Debug)]
 struct Shared {
-    /// The file, and the charge for its length. This is an `Option` only so that `drop` can take
-    /// it.
+    /// The file, and the `Charge` that counts its length against the client's account. This is an
+    /// `Option` only so that `drop` can move both out.
     open: Option<(File, Charge)>,
     directory: Arc<PathBuf>,
 }
@@ -53,8 +53,9 @@ impl TempFile {
 
         let this = self.clone();
         on_thread(self.length().account(), move || {
-            // The disk may be smaller than the configured bounds. Stop a client once it holds more
-            // space than is still free, so that it cannot fill the disk for everyone else.
+            // The disk may be smaller than the configured limits. Reject the write once the client
+            // holds more space than is still free, so that one client cannot fill the disk for
+            // everyone else.
             let directory = &this.0.directory;
             let free = disk::free_bytes(directory)?.saturating_sub(disk::reserve_of(directory));
             if this.length().account().used(Resource::Disk) > free {

@@ -40,11 +40,12 @@ impl UploadProgress {
         self.problem.get().copied()
     }
 
-    /// Returns how long the caller should wait for the response before it calls this again. Once
-    /// the time is up, returns a timeout that blames the client if the upload is stalled, and
-    /// otherwise the upstream.
+    /// Returns how long the caller should wait for the response before calling this method again.
+    /// Once the time is up, returns a timeout error. The error blames the client if the upload is
+    /// stalled, and the upstream otherwise.
     ///
-    /// The time counts from the body's latest part, or from `start` if there has been none.
+    /// The time counts from when the latest part of the body arrived, or from `start` if no part
+    /// has arrived.
     pub(crate) fn time_left(
         &self,
         start: Instant,

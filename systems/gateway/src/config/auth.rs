@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use serde::Deserialize;
 
-/// The prefix for the names of clients that authenticate with a token. It keeps a token's `sub`
-/// from impersonating an API key's client of the same name.
+/// The prefix for the names of clients that authenticate with a token. Without it, a token whose
+/// `sub` is `ada` could impersonate the client with the API key named `ada`.
 pub(crate) const NAME_PREFIX: &str = "token:";
 
 /// `[auth]`: how clients authenticate with API keys and tokens.
@@ -19,8 +19,8 @@ pub struct Auth {
     /// The issuer that tokens must name. Without `jwks`, the gateway downloads the signing keys
     /// from this issuer.
     pub issuer: Option<String>,
-    /// The accepted audiences. A token must name one of them, or no audience at all if this list is
-    /// empty.
+    /// The accepted audiences. A token must name one of them. If the list is empty, a token must
+    /// not name any audience.
     #[serde(default, deserialize_with = "super::value::audiences")]
     pub audience: Vec<String>,
     /// The time after which the issuer's keys are downloaded again.

@@ -55,8 +55,8 @@ pub(crate) fn resolve_paths(config: &mut Config, directory: &Path) {
     }
 }
 
-/// Replaces the Rust terms in a serde error, and suggests the intended option for a typo or a
-/// former name.
+/// Rewords a serde error for users, without Rust terms. If an option is misspelled or has been
+/// renamed, suggests the right name.
 fn reword(path: &str, message: &str) -> String {
     if let Some(old @ ("memory" | "memory_per_client")) = path.strip_prefix("bounds.") {
         return format!(

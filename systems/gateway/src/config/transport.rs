@@ -1,4 +1,4 @@
-//! The sections about connections: health checks, timeouts, and bounds.
+//! The configuration sections about connections: `[health]`, `[timeouts]`, and `[bounds]`.
 
 use std::num::NonZero;
 use std::path::PathBuf;
@@ -69,10 +69,10 @@ pub struct Timeouts {
     /// The time in which a client must send the headers of its next request.
     #[serde(deserialize_with = "duration::positive::deserialize")]
     pub request_head: Duration,
-    /// The time by which the body of a request may fall behind `bounds.upload_rate`.
+    /// How far a request body may fall behind an upload at the minimum rate, `bounds.upload_rate`.
     #[serde(deserialize_with = "duration::positive::deserialize")]
     pub request_body: Duration,
-    /// The time in which a client must accept more data of a response.
+    /// The longest that a client may pause while it reads a response.
     #[serde(deserialize_with = "duration::positive::deserialize")]
     pub send: Duration,
     /// The time that in-flight requests have to finish when the gateway stops (graceful shutdown).
@@ -102,8 +102,8 @@ pub struct Bounds {
     pub upload_window: Option<u32>,
     /// The memory limit for the transcoded requests of all clients together, in bytes.
     pub transcode_memory: u64,
-    /// The memory limit for one address, in bytes. It applies only while more than three quarters
-    /// of `transcode_memory` are in use.
+    /// The memory limit for the transcoded requests of one client address, in bytes. It applies
+    /// only while more than three quarters of `transcode_memory` are in use.
     pub transcode_memory_per_client: u64,
     /// The limit on the temporary files of all clients together, in bytes.
     pub disk: u64,
@@ -117,7 +117,7 @@ impl Bounds {
     pub(crate) const MIN_UPLOAD_WINDOW: u32 = 64 << 10;
     pub(crate) const MAX_UPLOAD_WINDOW: u32 = 1 << 20;
 
-    /// Checks that a temporary file can be created, unless the bounds allow none.
+    /// Checks that a temporary file can be created, unless `disk` or `disk_per_client` is 0.
     pub(crate) fn check_temp_directory(&self) -> Result<(), InvalidOption> {
         if self.disk == 0 || self.disk_per_client == 0 {
             return Ok(());
@@ -136,8 +136,8 @@ impl Bounds {
 
     pub(crate) fn temp_directory(&self) -> PathBuf {
         self.temp_directory.clone().unwrap_or_else(|| {
-            // Prefer `/var/tmp`, because many systems keep `/tmp` in memory, and the purpose of
-            // these files is to save memory.
+            // Prefer `/var/tmp`, because many operating systems keep `/tmp` in memory, and the
+            // purpose of the temporary files is to save memory.
             let is_unset = cfg!(unix) && std::env::var_os("TMPDIR").is_none();
             if is_unset && tempfile::tempfile_in("/var/tmp").is_ok() {
                 "/var/tmp".into()

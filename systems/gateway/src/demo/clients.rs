@@ -1,5 +1,5 @@
-//! The clients of the demo. The gateway trusts their `X-Forwarded-For` header, so that it limits
-//! them separately.
+//! The simulated clients of the demo. The gateway trusts their `X-Forwarded-For` header, so each
+//! client gets its own rate limit.
 
 use std::net::SocketAddr;
 use std::sync::Arc;

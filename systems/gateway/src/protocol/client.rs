@@ -68,8 +68,8 @@ impl ClientAddresses {
         self.source.address(Some(peer.address), headers).unwrap_or(peer.address)
     }
 
-    /// Returns the key under which an address is limited. IPv6 addresses with the same prefix share
-    /// one.
+    /// Returns the rate limit key for an address. IPv6 addresses with the same prefix get the same
+    /// key.
     pub(crate) fn key(&self, address: IpAddr) -> ClientKey {
         ClientKey::Address(self.source.network(address))
     }

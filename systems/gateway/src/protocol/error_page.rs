@@ -12,8 +12,8 @@ pub(crate) fn is_wanted(request: &HeaderMap) -> bool {
     request.get(ACCEPT).is_some_and(|accept| accept.as_bytes().starts_with(b"text/html"))
 }
 
-/// Replaces the JSON of a problem with a page. Keeps the status, and all headers except
-/// `Content-Type` and `Content-Length`.
+/// Replaces the JSON body of an error response with an HTML page. Keeps the status, and all headers
+/// except `Content-Type` and `Content-Length`.
 pub(crate) fn show<B: From<Bytes>>(response: &mut Response<B>, problem: Problem) {
     let title = response.status().canonical_reason().unwrap_or("Error");
     let detail = problem.to_string().replace('&', "&amp;").replace('<', "&lt;");

@@ -154,8 +154,7 @@ impl Problem {
     }
 }
 
-/// The error of an attempt that got no response from its upstream, as the route's middleware sees
-/// it.
+/// The error that a route's middleware sees when an attempt gets no response from its upstream.
 #[derive(Clone, Copy, Debug, Error)]
 #[error("{problem}")]
 pub(crate) struct NoResponse {

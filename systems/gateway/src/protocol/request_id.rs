@@ -10,7 +10,7 @@ use http::{HeaderMap, HeaderName, HeaderValue};
 use voussoir::ConfigError;
 use voussoir::idgen::{Base62, ClockStrategy, Layout, Snowflake, SnowflakeId};
 
-/// The name of the header.
+/// The name of the header that carries the request id.
 pub(crate) const REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
 
 /// Creates a number for each request.
@@ -46,8 +46,8 @@ impl RequestIds {
     }
 
     pub(crate) fn next(&self) -> RequestNumber<'_> {
-        // The timestamps last until the year 2080. If the generator does fail, use a fixed number
-        // instead of failing the request.
+        // The generator's timestamps do not overflow until the year 2080, so it should not fail. If
+        // it does, use a fixed number instead of failing the request.
         let id = self.ids.next().map_or(1, SnowflakeId::to_u64);
         RequestNumber { source: self, id }
     }

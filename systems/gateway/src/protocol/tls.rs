@@ -1,5 +1,5 @@
-//! TLS termination for clients, with the certificate for the requested host name (SNI), and TLS to
-//! upstreams.
+//! TLS for connections from clients and to upstreams. A client gets the certificate for the host
+//! name that it requests (SNI).
 
 use std::collections::HashMap;
 use std::path::Path;
@@ -91,8 +91,8 @@ pub(crate) fn client_config(upstream: &Upstream) -> Result<Option<Arc<ClientConf
     Ok(Some(Arc::new(config)))
 }
 
-/// Returns an error that names the certificate with the earliest expiry date, if that date has
-/// passed.
+/// Returns an error if a certificate has expired. If several have, the error names the one that
+/// expired first.
 pub(crate) fn find_expired(config: &Tls) -> Option<InvalidOption> {
     let (_, index) = first_expiry(config).filter(|(end, _)| *end < UnixTime::now())?;
     let message = "the certificate has expired: expected a new one";
@@ -107,7 +107,8 @@ pub(crate) fn first_expiry(config: &Tls) -> Option<(UnixTime, usize)> {
         let nobody = RootCertStore::empty();
 
         // rustls reveals the expiry date only in its error for an expired certificate, so we verify
-        // at a time far in the future. No issuers are needed, because it checks the dates first.
+        // at a time far in the future. No issuers are needed, because rustls checks the dates
+        // first.
         let too_late = UnixTime::since_unix_epoch(Duration::MAX);
         match verify_server_cert_signed_by_trust_anchor(&own, &nobody, &[], too_late, &[]) {
             Err(InvalidCertificate(ExpiredContext { not_after, .. })) => Some((not_after, index)),

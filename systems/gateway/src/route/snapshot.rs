@@ -39,8 +39,8 @@ pub(crate) struct Snapshot {
 }
 
 impl Snapshot {
-    /// Checks a configuration and creates its snapshot, which takes over the state of the `old`
-    /// one.
+    /// Checks a configuration and creates its snapshot. The new snapshot takes over state, such as
+    /// rate limiters and upstream connections, from the `old` snapshot.
     pub(crate) fn new(
         config: &Config,
         old: Option<&Self>,

@@ -25,7 +25,7 @@ pub(super) fn balanced(cluster: &Arc<Cluster>) -> Balanced<Upstream> {
         .pick_by(move |_, request, tried| for_picks.pick(request, tried))
 }
 
-/// Distributes requests among clusters by their shares.
+/// Distributes requests among clusters, in proportion to the shares in the route's `to` option.
 #[derive(Clone)]
 pub(super) struct Split {
     clusters: Arc<[(Arc<Cluster>, Balanced<Upstream>)]>,

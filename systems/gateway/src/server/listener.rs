@@ -31,8 +31,8 @@ pub(crate) fn close_unused() {
 
 /// Returns the inherited listener with this address, or a new one.
 pub(crate) async fn listen(address: SocketAddr) -> io::Result<TcpListener> {
-    // Accept a listener on `[::]:8080` for the address `0.0.0.0:8080`. That is what systemd opens
-    // for `ListenStream=8080`, and it serves IPv4 too.
+    // If `0.0.0.0:8080` is requested, also accept an inherited listener on `[::]:8080`. systemd
+    // opens such a listener for `ListenStream=8080`, and it serves IPv4 too.
     let fits = |other: SocketAddr| {
         let serves_all = other.is_ipv6() && other.ip().is_unspecified();
         other == address || serves_all && address == ([0; 4], other.port()).into()

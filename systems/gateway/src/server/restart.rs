@@ -1,5 +1,5 @@
-//! Zero-downtime restarts. The process starts its program again, and hands over its listeners and
-//! its state. As soon as the new process accepts connections, it stops the old one.
+//! Zero-downtime restarts. The old process starts a new one, and hands over its listeners and its
+//! state. As soon as the new process accepts connections, it stops the old one.
 //!
 //! The state is sent to the new process's standard input as [`Change`]s, one line of JSON for each.
 //! First come the changes that rebuild the current state, and then an empty line. The old process
@@ -35,7 +35,8 @@ const FIRST_LISTENER: i32 = 3;
 /// The time in which the old process must send its state.
 const HANDOVER_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The link between a process and its predecessor and successors.
+/// Handles restarts: receives the state from the previous process, and hands it over to the next
+/// one.
 pub(crate) struct Restarts {
     signals: Signals,
     /// The lines of JSON in which the previous process sends its state.

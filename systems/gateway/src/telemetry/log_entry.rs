@@ -33,8 +33,9 @@ pub(crate) struct LogEntry {
     pub(crate) status: u16,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) grpc_status: Option<u8>,
-    /// The name of the problem, if the gateway answered with an error of its own, the response is
-    /// incomplete, or a gRPC status after status 200 reports a failure of the server.
+    /// The name of the problem, if there was one: the gateway answered with an error of its own,
+    /// the response is incomplete, or a response with status 200 ended with a gRPC status that
+    /// reports a server failure.
     pub(crate) problem: Option<&'static str>,
     pub(crate) reason: Option<String>,
     /// Whether the gateway itself has rejected the request with a 4xx status.
@@ -105,8 +106,8 @@ impl Texts {
         texts
     }
 
-    /// Appends the value for the next entry of `NAMES`. Truncates it to `longest` bytes, because
-    /// the gateway keeps thousands of log entries in memory.
+    /// Appends the value for the next entry of `NAMES`. Truncates the value to `longest` bytes,
+    /// because the gateway keeps thousands of log entries in memory.
     pub(crate) fn push(&mut self, text: impl AsRef<[u8]>, longest: usize) {
         let text = text.as_ref();
         self.0.extend_from_slice(&text[..text.len().min(longest)]);
@@ -133,8 +134,8 @@ impl Serialize for Texts {
     }
 }
 
-/// Returns the first value for each name, which is empty if the header is missing. One pass is
-/// faster than several lookups.
+/// Returns the first value of each header in `names`, or an empty slice for a missing header. One
+/// pass over the headers is faster than several lookups.
 fn first_values<'a, const N: usize>(
     headers: &'a HeaderMap,
     names: &[HeaderName; N],

@@ -29,7 +29,7 @@ pub(crate) const BUCKETS: [f64; 29] = [
 /// The metrics of all upstreams or of all routes.
 #[derive(Clone, Debug)]
 pub(crate) struct RequestFamilies {
-    /// `upstream` or `route`.
+    /// The name of the Prometheus label, which is `upstream` or `route`.
     label: &'static str,
     members: Arc<Mutex<BTreeMap<String, Arc<RequestMetrics>>>>,
 }
@@ -56,9 +56,10 @@ pub(crate) struct RequestMetrics {
 pub struct RequestCounts {
     /// The number of requests.
     pub requests: u64,
-    /// The number of requests without a complete response, or with a status of 500 or above.
+    /// The number of requests that got no complete response, a status of 500 or above, or a gRPC
+    /// failure.
     pub failures: u64,
-    /// The number of those failures whose client disconnected before the response (status 499).
+    /// The number of `failures` in which the client disconnected before the response (status 499).
     pub canceled: u64,
     /// The number of requests in each of the [`BUCKETS`](Self::BUCKETS), followed by the number
     /// that were slower than the last bucket.

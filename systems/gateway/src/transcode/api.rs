@@ -1,4 +1,5 @@
-//! The REST API that the `google.api.http` annotations of a descriptor set describe.
+//! The REST API of a gRPC server, as described by the `google.api.http` annotations in a protobuf
+//! descriptor set.
 
 use std::collections::HashSet;
 use std::fs;
@@ -29,7 +30,7 @@ pub(super) struct Api {
     pub(super) bindings: Vec<Binding>,
 }
 
-/// An HTTP method and a path template that call a gRPC method.
+/// A mapping from an HTTP method and a path template to a gRPC method.
 #[derive(Debug)]
 pub(super) struct Binding {
     pub(super) rpc: MethodDescriptor,
@@ -67,7 +68,7 @@ impl Part {
     }
 }
 
-/// The binding of a request, and the values of its variables.
+/// The binding that matches a request, and the values of the variables in its path template.
 #[derive(Debug)]
 pub(super) struct Match {
     pub(super) index: usize,
@@ -75,8 +76,8 @@ pub(super) struct Match {
 }
 
 impl Api {
-    /// Reads and checks a descriptor set. `section` locates the options in the configuration file
-    /// for error messages.
+    /// Reads and checks a descriptor set. Error messages use `section` to say where `options` are
+    /// in the configuration file.
     pub(super) fn load(options: &Transcode, section: &str) -> Result<Self, InvalidOption> {
         let invalid = |message| InvalidOption::new(format!("{section}.descriptor_set"), message);
         let file = options.descriptor_set.display();
@@ -158,9 +159,9 @@ impl Binding {
         })
     }
 
-    /// Returns the key by which bindings are sorted for matching. For the same template, `HEAD`
-    /// comes before `GET`, which also matches `HEAD` requests, and a binding for all methods comes
-    /// last.
+    /// Returns the key by which bindings are sorted for matching. Among bindings with the same
+    /// template, `HEAD` comes before `GET`, because a `GET` binding also matches `HEAD` requests. A
+    /// binding for all methods comes last.
     fn precedence(&self) -> impl Ord + use<'_> {
         let method = self.method.as_ref().map(Method::as_str);
         (self.template.precedence(), method.is_none(), method == Some("GET"), method)
@@ -274,7 +275,7 @@ fn has_masks(message: &MessageDescriptor, visited: &mut HashSet<String>) -> bool
             && kinds.any(|kind| kind.as_message().is_some_and(|it| has_masks(it, visited)))
 }
 
-/// Reads a rule's `body` or `response_body` option.
+/// Reads the `body` or `response_body` option of a `google.api.HttpRule`.
 fn part(
     rule: &DynamicMessage,
     option: &str,

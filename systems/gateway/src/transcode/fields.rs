@@ -34,7 +34,7 @@ impl FieldPath {
         Some(Self { parents, leaf })
     }
 
-    /// Returns the field of the outermost message.
+    /// Returns the first field of the path, such as `author` in `author.name`.
     pub(super) fn root(&self) -> &FieldDescriptor {
         self.parents.first().unwrap_or(&self.leaf)
     }
@@ -59,7 +59,8 @@ impl FieldPath {
         false
     }
 
-    /// Sets the field, appends to it if it is repeated, or inserts `key` if it is a map.
+    /// Sets the field to the value that `text` represents. For a repeated field, appends the value.
+    /// For a map, inserts the value under `key`.
     pub(super) fn set(
         &self,
         mut message: &mut DynamicMessage,

@@ -18,8 +18,9 @@ use serde_path_to_error::Track;
 
 use crate::config::Transcode;
 
-/// The deepest nesting in a request. Many servers reject more than 100 nested messages, often with
-/// a status that reports a server error, and one level of a `Struct` takes three messages.
+/// The deepest JSON nesting that a request may have. Many servers reject more than 100 nested
+/// protobuf messages, often with a status that reports a server error, and each JSON level in a
+/// `google.protobuf.Struct` becomes three nested messages.
 pub(super) const MAX_DEPTH: usize = 30;
 
 /// The deepest nesting of objects in a response.
@@ -107,7 +108,7 @@ pub(super) fn parse_message(
     check_syntax(json, parsed)
 }
 
-/// Parses the value of a field. Returns `None` if that leaves the field unset.
+/// Parses the JSON value of a field. Returns `None` if the value leaves the field unset.
 pub(super) fn parse_field(
     field: &FieldDescriptor,
     json: &[u8],
@@ -129,8 +130,8 @@ fn deserialize(
     let options = DeserializeOptions::new().deny_unknown_fields(!ignore_unknown);
 
     DynamicMessage::deserialize_with_options(message, tracked, &options).map_err(|error| {
-        // Report the field's path instead of the line and column. It is more useful, and the column
-        // would be wrong for `parse_field`, which wraps its input in an object.
+        // Report the field's path instead of the line and column. The path is more useful, and the
+        // column would be wrong for `parse_field`, which wraps its input in an object.
         let error = error.to_string();
         let reason = error.rsplit_once(" at line ").map_or(&*error, |(reason, _)| reason);
         let path = track.path().to_string();
@@ -181,8 +182,9 @@ impl Printer {
         message: &DynamicMessage,
         field: &FieldDescriptor,
     ) -> serde_json::Result<Vec<u8>> {
-        // `prost-reflect` prints only whole messages, so print one and extract the field. An unset
-        // field could be left out, so in that case, print an empty message with all its defaults.
+        // `prost-reflect` prints only whole messages, so print the message and extract the field.
+        // That output could omit an unset field, so if the field is unset, print an empty message
+        // with all its default values instead.
         let object = if message.has_field(field) {
             self.message(message)?
         } else {

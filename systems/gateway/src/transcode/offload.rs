@@ -39,7 +39,8 @@ pub(super) async fn offload<T: Send + 'static>(
     }
 
     let permit = THREADS.for_key(client).acquire_async().await.map_err(|_| Problem::Overloaded)?;
-    // The thread holds the permit, because it keeps running if the client disconnects.
+    // Move the permit into the thread, because the thread keeps running even if the client
+    // disconnects and this future is dropped.
     let thread = spawn_blocking(move || {
         let _permit = permit;
         translate()

@@ -17,7 +17,8 @@ use crate::config::Transcode;
 /// bytes `{},` can become a nested message with its own tree of fields.
 const MEMORY_PER_VALUE: usize = 1 << 10;
 
-/// How many copies of a request's strings parsing can make, for estimating its memory.
+/// The number of copies that parsing can make of each string in a request. It is used to estimate
+/// how much memory the request needs.
 const COPIES: usize = 3;
 
 /// The parts of a REST request from which the gRPC request message is built.
@@ -161,8 +162,8 @@ fn query_field(binding: &Binding, path: &str, has_key: bool) -> Result<FieldPath
     }
 }
 
-/// Decodes a part of a query. Unlike the usual query parsers, it does not replace invalid UTF-8,
-/// which would give two URLs the same meaning.
+/// Percent-decodes a name or a value in a query string. Returns `None` for invalid UTF-8. The usual
+/// query parsers replace such bytes instead, which would give two different URLs the same meaning.
 fn decode(text: &str) -> Option<String> {
     String::from_utf8(percent_decode_str(&text.replace('+', " ")).collect()).ok()
 }

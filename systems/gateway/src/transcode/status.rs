@@ -1,5 +1,5 @@
-//! Errors as `google.rpc.Status` in JSON, with the HTTP status that `google/rpc/code.proto` gives
-//! each code.
+//! Formats errors as `google.rpc.Status` in JSON. gRPC status codes map to HTTP statuses as
+//! specified in `google/rpc/code.proto`.
 
 use base64::Engine;
 use base64::prelude::{BASE64_STANDARD, BASE64_STANDARD_NO_PAD};
@@ -26,7 +26,8 @@ pub(crate) struct Status {
     pub(crate) code: u8,
     pub(crate) message: String,
     details: Vec<Value>,
-    /// The gateway's own problem, or `None` if the status comes from the server.
+    /// The cause of an error in the gateway itself, or `None` if the status comes from the gRPC
+    /// server.
     #[serde(skip)]
     pub(crate) problem: Option<Problem>,
     /// The seconds that the server asks the client to wait.
@@ -34,8 +35,8 @@ pub(crate) struct Status {
     retry_after: Option<u64>,
 }
 
-/// The `details` field of a `google.rpc.Status`. We skip its code and message, which also arrive in
-/// their own headers.
+/// A `google.rpc.Status` with only its `details` field. We do not decode the code and the message,
+/// because they also arrive in `grpc-status` and `grpc-message`.
 #[derive(Message)]
 struct Details {
     #[prost(message, repeated, tag = "3")]
@@ -83,7 +84,8 @@ impl Status {
         Err(Self { code, message, details, problem: None, retry_after })
     }
 
-    /// Replaces the status, the content type, and the body of a response. Its other headers stay.
+    /// Turns `response` into this error, by replacing its status, content type, and body. Its other
+    /// headers stay.
     pub(crate) fn write<B: From<Bytes>>(self, response: &mut Response<B>) {
         let status = self.problem.map_or_else(|| http_status(self.code), Problem::status);
         *response.status_mut() = status;
@@ -137,8 +139,8 @@ impl From<InvalidField> for Status {
     }
 }
 
-/// Converts an error detail to JSON. If its type is not in the descriptor set, the client gets its
-/// raw bytes in Base64.
+/// Converts an error detail to JSON. If the descriptor set lacks the detail's type, the client gets
+/// the raw bytes in Base64.
 fn detail(any: &Any, types: &DescriptorPool, printer: &Printer) -> Value {
     let known = || {
         let mut message = DynamicMessage::new(types.get_message_by_name("google.protobuf.Any")?);

@@ -39,7 +39,7 @@ enum Segment {
 }
 
 impl Template {
-    /// Returns the field paths of the variables.
+    /// Returns the field path of each variable, such as `book.name` for `{book.name=shelves/*}`.
     pub(super) fn variables(&self) -> impl Iterator<Item = &str> {
         self.variables.iter().map(|(field, _)| field.as_str())
     }
@@ -59,8 +59,8 @@ impl Template {
         }
         let parts: Vec<_> = if path.is_empty() { Vec::new() } else { path.split('/').collect() };
 
-        // `**` matches the `spare` parts of the path that the other segments do not need, and
-        // shifts the segments after it accordingly.
+        // `**` matches the `spare` parts of the path, which are left over when each other segment
+        // has taken one part. `start` maps a segment's index to the index of its first part.
         let many = self.segments.iter().position(|segment| *segment == Segment::Many);
         let fixed = self.segments.len() - usize::from(many.is_some());
         let spare = parts.len().checked_sub(fixed).filter(|&spare| spare == 0 || many.is_some())?;
@@ -169,8 +169,8 @@ fn literal(text: &str) -> Result<&str, String> {
     Ok(text)
 }
 
-/// Percent-decodes everything except `%2F`, so that a server can tell it from the slashes between
-/// segments.
+/// Percent-decodes everything except `%2F`, so that a server can tell an encoded slash from the
+/// slashes between segments.
 fn decode_except_slashes(text: &str) -> Vec<u8> {
     percent_decode_str(&text.replace("%2F", "%252F").replace("%2f", "%252f")).collect()
 }

@@ -1,6 +1,6 @@
-//! Fills the `update_mask` of a `PATCH` request with the fields in its body, as grpc-gateway does.
-//! Many servers read an empty mask as "all fields", and would erase those that the client has
-//! omitted (<https://google.aip.dev/134>).
+//! Fills the `update_mask` of a `PATCH` request with the fields in the request's body, as
+//! grpc-gateway does. Many servers read an empty mask as "all fields", and would erase the fields
+//! that the client has omitted (<https://google.aip.dev/134>).
 
 use std::collections::BTreeMap;
 
@@ -9,9 +9,9 @@ use serde_json::value::RawValue;
 
 const FIELD_MASK: &str = "google.protobuf.FieldMask";
 
-/// If `request` has exactly one `FieldMask` field and it is empty, fills it with the fields that
-/// appear in `json`. `json` is the request body, which has already been parsed into the `body`
-/// field.
+/// If `request` has exactly one `FieldMask` field and that mask is empty, fills the mask with the
+/// fields that appear in `json`. `json` is the request body, which has already been parsed into the
+/// `body` field. Does nothing if that field can only be updated as a whole (see `with_own_fields`).
 pub(super) fn fill(request: &mut DynamicMessage, body: &FieldDescriptor, json: &[u8]) {
     let is_mask = |field: &FieldDescriptor| {
         !field.is_list() && field.kind().as_message().is_some_and(|it| it.full_name() == FIELD_MASK)

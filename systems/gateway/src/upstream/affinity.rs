@@ -28,7 +28,8 @@ impl Affinity {
         })
     }
 
-    /// Returns the cookie for an upstream, unless the request has it already.
+    /// Returns a cookie that names the upstream `id`, or `None` if the request already has that
+    /// cookie.
     pub(crate) fn new_cookie(&self, id: &str, request: &HeaderMap) -> Option<HeaderValue> {
         if self.upstream(request) == Some(id) {
             return None;

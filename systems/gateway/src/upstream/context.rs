@@ -23,7 +23,8 @@ pub(crate) struct RequestContext {
     pub(crate) account: Account,
     /// The plan of the client, which selects its rate limit.
     pub(crate) plan: Option<Arc<str>>,
-    /// The attempts that have ended, until the request's log entry takes them.
+    /// The finished attempts to call an upstream. They are kept here until they move into the
+    /// request's log entry.
     pub(crate) attempts: Mutex<Vec<Attempt>>,
 }
 

@@ -79,8 +79,9 @@ async fn check(upstream: &Upstream, config: &Health) -> Outcome {
 
 /// Sends one health check, and describes the answer. Returns an error if the check fails.
 ///
-/// An HTTP check passes with any status below 500, and a gRPC check even with `UNIMPLEMENTED`: such
-/// a server may not know the check, but it is evidently running.
+/// An HTTP check passes with any status below 500, and a gRPC check passes even with
+/// `UNIMPLEMENTED`. A server that answers with 404 or `UNIMPLEMENTED` may not support health
+/// checks, but it is evidently running.
 async fn ask(
     upstream: &Upstream,
     config: &Health,

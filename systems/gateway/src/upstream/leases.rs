@@ -18,7 +18,8 @@ const MAX_SERVERS: usize = 256;
 /// How long a registration lasts without a renewal, unless its cluster sets `lease`.
 const DEFAULT_LEASE: Duration = Duration::from_secs(15);
 
-/// The time that all servers get to renew their leases after renewals have begun to arrive again.
+/// How long the other servers get to renew their leases after an outage. A registered server must
+/// have been renewing for this long before it can take over from a server whose lease has expired.
 const GRACE: Duration = Duration::from_secs(2);
 
 /// The servers that have registered themselves, in all clusters.
@@ -29,13 +30,13 @@ pub(crate) struct Leases(Vec<Lease>);
 struct Lease {
     server: Upstream,
     renewed: Instant,
-    /// The start of the server's current run of renewals, during which its lease has never expired.
+    /// The time since which the server has renewed its lease without letting it expire.
     unbroken_since: Instant,
     /// Whether the lease has expired, but the server is kept because no other server can take over.
     is_overdue: bool,
-    /// Whether `expire` has found the server not healthy at a time when it had not renewed for at
-    /// least `GRACE`. Such a server is removed when its lease expires even if its health checks
-    /// pass again, because another program may have taken over its address.
+    /// Whether `expire` has seen the server unhealthy while its last renewal was at least `GRACE`
+    /// ago. Such a server is removed when its lease expires, even if its health checks pass again,
+    /// because another program may have taken over its address.
     has_failed: bool,
 }
 
@@ -131,8 +132,8 @@ impl Leases {
             let lease = &self.0[index];
             let Some(end) = lease.end(config).filter(|end| *end <= now) else { continue };
 
-            // Look for a server that can take over. A registered one counts only if it has renewed
-            // since this lease ended, which proves that renewals are reaching the gateway.
+            // Look for a server that can take over. A registered server qualifies only if it has
+            // renewed since `lease` ended, which proves that renewals are reaching the gateway.
             let registered = self.0.iter().filter(|other| {
                 other.renewed >= end
                     && other.end(config).is_none_or(|end| now < end)
@@ -156,7 +157,7 @@ impl Leases {
         self.take(|server| gone.contains(&server.id))
     }
 
-    /// Returns the number of servers that stay although their leases have expired.
+    /// Returns the number of servers that are kept although their leases have expired.
     pub(crate) fn overdue(&self) -> usize {
         self.0.iter().filter(|lease| lease.is_overdue).count()
     }
@@ -188,7 +189,7 @@ impl Leases {
 }
 
 impl Lease {
-    /// Returns when the lease expires, or `None` if it is too long to ever expire.
+    /// Returns when the lease expires, or `None` if that time is too far away for an `Instant`.
     fn end(&self, config: &Config) -> Option<Instant> {
         let time = config.clusters.get(&self.server.cluster).and_then(|cluster| cluster.lease);
         self.renewed.checked_add(time.unwrap_or(DEFAULT_LEASE))

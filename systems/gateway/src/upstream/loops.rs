@@ -18,7 +18,8 @@ use crate::protocol::problem::Problem;
 /// The maximum number of gateways that a request may pass through.
 const MAX_HOPS: usize = 5;
 
-/// Checks that no upstream is one of the `listeners` for clients.
+/// Checks that no upstream points back to one of the `listeners` on which the gateway accepts
+/// clients.
 pub(crate) fn check_config(config: &Config, listeners: &[SocketAddr]) -> Result<(), InvalidOption> {
     let Some(index) = config.upstreams.iter().position(|it| is_one_of(it, listeners)) else {
         return Ok(());

@@ -18,7 +18,7 @@ use crate::upstream::pool::Connection;
 /// The data that an upstream sends.
 ///
 /// If the client disconnects, this body is dropped, which closes an HTTP/1.1 connection or resets
-/// an HTTP/2 stream. That does not count against the upstream.
+/// an HTTP/2 stream. That does not count as a failure of the upstream.
 #[derive(Debug, Default)]
 pub(crate) struct UpstreamBody(Option<Box<Unread>>);
 

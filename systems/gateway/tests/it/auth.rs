@@ -87,7 +87,7 @@ async fn protected_routes_need_a_valid_api_key_with_the_right_scopes() {
 }
 
 #[tokio::test]
-async fn a_401_response_has_all_problem_details_fields() {
+async fn a_401_response_has_a_problem_details_body() {
     let server = who().await;
     let gateway = gateway(KEYS, &[server.address]).await;
 
@@ -151,7 +151,7 @@ async fn an_address_that_guesses_api_keys_is_locked_out_even_with_a_valid_key() 
 }
 
 #[tokio::test]
-async fn unknown_keys_on_a_public_route_do_not_lock_out_protected_routes() {
+async fn unknown_api_keys_on_a_public_route_do_not_lock_a_client_out_of_protected_routes() {
     let server = who().await;
     let gateway = gateway(KEYS, &[server.address]).await;
 

@@ -32,7 +32,8 @@ const SMALL: usize = 64 << 10;
 const LARGE: usize = 2_000_000;
 const SIZES: [usize; 9] = [0, 1, 1000, SMALL - 1, SMALL, SMALL + 1, 2 * SMALL, 300_001, LARGE];
 
-/// Headers with which a client could claim that its request is a stream.
+/// Headers with which a client could claim that its request is a stream, in order to bypass
+/// buffering.
 const CLAIMS: [&[(&str, &str)]; 7] = [
     &[],
     &[("content-type", "application/grpc"), ("te", "trailers")],
@@ -94,8 +95,8 @@ impl Case {
         Self { upload, download, frame: SMALL, has_lengths: true, ..Self::default() }
     }
 
-    /// Returns the request for this case. The last byte of its body is delayed, and `is_sent` is
-    /// set when that byte is sent.
+    /// Returns the request for this case. The last byte of the body is delayed, and `is_sent`
+    /// becomes `true` when that byte is sent.
     fn request(&self, is_sent: Arc<AtomicBool>) -> Request<Body> {
         let content = CONTENT.slice(..self.upload);
         let cut = self.upload.saturating_sub(1);
@@ -199,8 +200,8 @@ impl Client {
 /// is wrong or incomplete.
 ///
 /// Pass `server` only if no other case runs at the same time. This function then also checks that
-/// the server gets the request only after the upload is complete, and with `ReadsLate`, that it
-/// finishes its response before the client reads.
+/// the server gets the request only after the upload is complete. For a `ReadsLate` client, it
+/// checks as well that the server finishes its response before the client reads.
 async fn play(gateway: &Gateway, case: Case, server: Option<&Upstream>) -> bool {
     let is_sent = Arc::new(AtomicBool::new(false));
     let earlier = server.map(Upstream::requests);
@@ -308,7 +309,7 @@ async fn small_bodies_never_touch_the_disk() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn bodies_arrive_intact_and_disk_space_is_freed_under_tight_bounds() {
+async fn bodies_arrive_intact_and_disk_space_is_freed_under_tight_buffer_limits() {
     for bounds in [
         "upload_window = 65536",
         "disk_per_client = 500000",
@@ -349,7 +350,7 @@ async fn the_route_or_the_server_can_turn_off_response_buffering() {
 }
 
 #[tokio::test]
-async fn a_server_waits_only_for_a_client_that_has_used_up_its_disk_space() {
+async fn an_upstream_waits_for_a_slow_client_only_after_disk_per_client_is_used_up() {
     let (gateway, _server) = start(&format!("[bounds]\ndisk_per_client = {LARGE}")).await;
     let download = Case { is_http2: true, ..Case::new(0, LARGE) };
     let mut heavy = Client::default();
@@ -383,14 +384,14 @@ async fn hold_disk(gateway: &Gateway, host: u8, blocks: usize) -> TcpStream {
 }
 
 #[tokio::test]
-async fn greedy_clients_leave_disk_space_for_modest_ones() {
+async fn large_uploads_leave_disk_space_for_clients_with_small_uploads() {
     let bounds = format!("[bounds]\ndisk = {}\ndisk_per_client = {}", 32 * SMALL, 32 * SMALL);
     let (gateway, _server) = start(&bounds).await;
     let _uploads = (hold_disk(&gateway, 1, 12).await, hold_disk(&gateway, 2, 12).await);
 
-    // The two uploads hold 24 of the 32 blocks. The last quarter is reserved for clients that need
-    // at most 2 blocks, which is 1/16 of `disk_per_client`. A body's last block stays in memory, so
-    // an upload of 3 blocks still fits, and one of 4 does not.
+    // The two uploads hold 24 of the 32 disk blocks. The remaining 8 are reserved for clients that
+    // need at most 2 blocks, which is 1/16 of `disk_per_client`. A body's last block stays in
+    // memory, so an upload of 3 blocks still fits, and an upload of 4 does not.
     for (host, blocks, full) in [(3, 3, 0), (4, 4, 1)] {
         let mut client = Client { host, ..Client::default() };
         let response = client.begin(gateway.address(), Case::new(blocks * SMALL, 0)).await;
@@ -482,7 +483,7 @@ async fn a_full_disk_fails_no_request() {
 }
 
 #[tokio::test]
-async fn an_unread_upload_stays_intact_while_another_one_shares_its_connection() {
+async fn a_delayed_upload_stays_intact_while_another_upload_uses_the_same_connection() {
     let echo = Upstream::start(|request: Request<Incoming>| async {
         Response::new(full(request.into_body().collect().await.unwrap().to_bytes()))
     });

@@ -55,7 +55,7 @@ async fn only_anonymous_requests_on_a_cached_route_share_responses() {
 }
 
 #[tokio::test]
-async fn keys_and_cookies_that_only_the_server_checks_bypass_the_cache() {
+async fn api_keys_and_cookies_that_only_the_upstream_checks_bypass_the_cache() {
     let server = counting_server().await;
     let gateway = gateway("[[route]]\nname = 'all'\ncache = true", &[server.address]).await;
     let names = [
@@ -77,7 +77,7 @@ async fn keys_and_cookies_that_only_the_server_checks_bypass_the_cache() {
 }
 
 #[tokio::test]
-async fn a_token_that_the_route_sets_does_not_turn_the_cache_off() {
+async fn a_token_header_added_by_the_route_does_not_disable_caching() {
     let server = counting_server().await;
     let route = "[[route]]\ncache = true\nrequest_headers = { x-partner-token = 'secret' }";
     let gateway = gateway(route, &[server.address]).await;

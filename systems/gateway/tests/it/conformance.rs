@@ -34,7 +34,7 @@ use crate::grpc_server::{self, compile, googleapis, manual_block};
 const CONFIG: &str = include_str!("conformance/gateway.toml");
 const CONSOLE: &str = "--console";
 
-/// The API keys. Each scene that revokes a key needs its own.
+/// The API keys. Each conformance scenario that revokes a key uses up one of them.
 const KEYS: [&str; 2] = ["key-1", "key-2"];
 
 /// Makes the tests in this module run one at a time, because each of them either floods the machine
@@ -99,8 +99,8 @@ impl Gateway {
             format!("[[auth.key]]\nname = '{key}'\nsha256 = '{sha256}'\nscopes = ['admin']\n")
         });
 
-        // Replace the file atomically, because the gateway processes of other scenes may be reading
-        // it.
+        // Replace the file atomically, because gateways that run for other conformance scenarios
+        // may be reading the file.
         let new = self.directory.join("new.toml");
         fs::write(&new, self.config.clone() + &keys.collect::<Vec<_>>().concat()).unwrap();
         fs::rename(new, self.directory.join("gateway.toml")).unwrap();
@@ -156,8 +156,8 @@ impl System for Gateway {
                 .routes(console_routes())
                 .readme_setup(&self.readme_setup());
 
-        // Skip the HTTP/2 scenes in the default sample, because each one takes most of a minute in
-        // an unoptimized build.
+        // Skip the HTTP/2 scenarios unless `VOUSSOIR_LONG` or `VOUSSOIR_SCENE` is set, because each
+        // one takes most of a minute in an unoptimized build.
         let is_sample = !testing::is_long() && std::env::var_os("VOUSSOIR_SCENE").is_none();
         if is_sample { description } else { description.http2("--listen") }
     }
@@ -186,8 +186,8 @@ impl System for Gateway {
         Ok(())
     }
 
-    /// Sends requests that use everything that clients share: upstream connections, buffers, the
-    /// cache, compression, a bulkhead, and the transcoder's threads.
+    /// Sends requests that exercise the resources that clients share: upstream connections,
+    /// buffers, the cache, compression, a bulkhead, and the transcoder's threads.
     async fn probe(&self, client: &Client) -> Result {
         let requests = [
             (Request::new("POST /plain/echo").body("{text:100000}"), Some(100_000)),
@@ -277,9 +277,9 @@ fn proxy_routes() -> Vec<Route> {
     ]
 }
 
-/// Returns the console's routes. The console has the same default rate limit as all other systems,
-/// and no option lowers it. The routes are therefore marked as unlimited, so that the suite floods
-/// them but does not test their limit.
+/// Returns the console's routes. The console has only the default rate limit, and no option lowers
+/// it. The routes are therefore marked as unlimited, so that the suite floods them but does not
+/// test their limit.
 fn console_routes() -> Vec<Route> {
     let console = |line| Request::new(line).port(CONSOLE);
     let pages = [

@@ -27,7 +27,7 @@ const POST: u32 = 1;
 /// gateway at once.
 #[derive(Clone, Copy, Debug)]
 enum Burst {
-    /// Requests that the client cancels right away, as a map or a search box does.
+    /// Requests that the client cancels right away, as a search box does while the user types.
     Canceled,
     /// More concurrent requests than the gateway allows, sent before the client has learned the
     /// limit.
@@ -129,8 +129,8 @@ impl RunningPost {
         self.frames_until((HEADERS, POST)).await
     }
 
-    /// Returns the types of the frames before the first one with this type and stream. A `GOAWAY`
-    /// also ends the list.
+    /// Reads frames until one has the `expected` type and stream id, and returns the types of the
+    /// earlier frames. Also stops after a `GOAWAY`, which is then the last entry.
     async fn frames_until(&mut self, expected: (u8, u32)) -> Vec<u8> {
         let mut kinds = Vec::new();
         while kinds.last() != Some(&GOAWAY) {

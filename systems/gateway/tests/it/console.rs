@@ -12,7 +12,7 @@ async fn demo() -> Gateway {
 }
 
 #[tokio::test]
-async fn clients_cannot_reach_the_console() {
+async fn the_console_is_not_served_on_the_proxy_port() {
     let server = Upstream::named("a").await;
     let gateway = gateway("", &[server.address]).await;
 
@@ -22,7 +22,7 @@ async fn clients_cannot_reach_the_console() {
 }
 
 #[tokio::test]
-async fn commands_need_the_token() {
+async fn console_commands_need_the_bearer_token() {
     let server = Upstream::named("a").await;
     let gateway = gateway("", &[server.address]).await;
 

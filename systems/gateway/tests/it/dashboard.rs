@@ -106,7 +106,7 @@ async fn the_dashboard_shows_failure_reasons_with_40_upstreams() {
     testing::client("gateway-page.mjs", &[&console, gateway.console_token(), &clients, file]);
 }
 
-/// Returns the value that a card shows for `field`, without its unit.
+/// Returns the value of `field`, without its unit, from the HTML of a dashboard card.
 fn figure<'a>(card: &'a str, field: &str) -> &'a str {
     let from = card.split(&format!("data-f=\"{field}\"")).nth(1).unwrap_or_default();
     from.split('>').nth(1).and_then(|rest| rest.split('<').next()).unwrap_or_default()

@@ -46,9 +46,9 @@ pub(crate) async fn ids(gateway: &Gateway) -> Vec<String> {
     all.iter().map(|upstream| upstream["id"].as_str().unwrap().to_owned()).collect()
 }
 
-/// Starts a server that registers itself, as a system does with `--register`. It listens on
-/// 127.0.0.7, so this only works if it also sends its registration from that address instead of the
-/// default one.
+/// Starts a server that registers itself, as a system does with `--register`. The server listens on
+/// 127.0.0.7, so the gateway can only reach it if the registration is also sent from 127.0.0.7
+/// instead of the default source address.
 async fn system(console: std::net::SocketAddr, app: Router) -> Running {
     let register = format!("http://{console}/services/default").parse().ok();
     let running = Running::start(([127, 0, 0, 7], 0).into(), app, Shutdown::default()).await;
@@ -123,7 +123,7 @@ async fn a_full_cluster_rejects_new_servers_but_accepts_replacements() {
 }
 
 #[tokio::test]
-async fn servers_that_come_and_go_disturb_no_other_and_leave_nothing_behind() {
+async fn registrations_restart_no_other_health_check_and_removals_leave_no_metrics() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let checks = "health = { interval = '1h', timeout = '30m' }\nbalance.hash = 'path'";
     let options = format!("{checks}\n{OPEN}lease = '1h'");
@@ -181,7 +181,8 @@ async fn the_last_healthy_servers_outlive_their_leases() {
     drop(c);
     until("`c` is gone", async || ids(gateway).await == ["default.a", "default.b"]).await;
 
-    // Resume renewals for `a` only. It can then take over from `b`, so `b` is removed.
+    // Resume renewals for `a` only. Once `a` has a valid lease again, the gateway no longer needs
+    // `b`, and removes it.
     until("`b` is gone", async || {
         assert_eq!(register(gateway, "a", a.address.port()).await, 204);
         ids(gateway).await == ["default.a"]
@@ -206,7 +207,7 @@ async fn registrations_survive_a_reload_but_not_a_new_token() {
 }
 
 #[tokio::test]
-async fn a_slow_client_cannot_claim_grpc_to_occupy_a_registered_server() {
+async fn a_slow_client_cannot_occupy_a_registered_server_by_pretending_to_use_grpc() {
     let options = format!("timeouts.request_body = '200ms'\n{OPEN}lease = '1h'");
     let server = Upstream::named("a").await;
     let configured = Configured::start(&config(&options, &[])).await;

@@ -117,7 +117,7 @@ async fn concurrent_requests_are_limited_per_address_except_for_trusted_proxies(
 }
 
 #[tokio::test]
-async fn a_request_counts_toward_per_client_until_its_response_is_fully_read() {
+async fn a_request_counts_toward_the_per_client_limit_until_its_response_is_fully_read() {
     let server = Upstream::named("more than one byte").await;
     let gateway = gateway("[bounds]\nper_client = 2\n", &[server.address]).await;
 
@@ -198,7 +198,7 @@ async fn uploads_must_keep_the_minimum_rate() {
 
 #[cfg(target_os = "linux")]
 #[tokio::test]
-async fn an_unread_stream_needs_little_memory() {
+async fn a_streamed_response_that_the_client_stops_reading_needs_little_memory() {
     let server = slow_readers::large().await;
     let directory = tempfile::tempdir().unwrap();
     // Turn buffering off, because these responses together would exceed the client's share of the

@@ -65,7 +65,7 @@ async fn no_spelling_of_a_path_evades_authentication() {
 }
 
 #[tokio::test]
-async fn the_upstream_gets_the_path_and_the_host_that_were_matched() {
+async fn the_upstream_gets_the_normalized_path_and_host_that_routing_used() {
     let (gateway, _server) = echo(ROUTES).await;
     for (sent, seen) in [
         ("//x/admin", "/x/admin"),
@@ -218,7 +218,7 @@ async fn replace_prefix_replaces_the_whole_path_if_the_route_has_no_wildcard() {
 }
 
 #[tokio::test]
-async fn encoded_slashes_keeps_empty_segments_but_routes_match_without_them() {
+async fn the_encoded_slashes_option_forwards_double_slashes_but_routing_ignores_them() {
     let images = "[[route]]\nname = 'images'\npath = '/v1/images/*'\nreplace_prefix = '/resize'";
     let (gateway, _server) =
         echo(&format!("[all_routes]\nencoded_slashes = true\n{images}{ROUTES}")).await;

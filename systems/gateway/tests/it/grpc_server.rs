@@ -26,8 +26,8 @@ use crate::raw_codec::Raw;
 /// Where Debian's `golang-github-gogo-googleapis-dev` has the `.proto` files of Google's APIs.
 const GOOGLEAPIS: &str = "/usr/share/gocode/src/github.com/gogo/googleapis";
 
-/// Returns the directory with `google/api/annotations.proto`, or `None` if it or `protoc` is
-/// missing.
+/// Returns the directory that contains `google/api/annotations.proto`. Returns `None` if that
+/// directory does not exist, or if `protoc` is not installed.
 pub(crate) fn googleapis() -> Option<PathBuf> {
     let directory = PathBuf::from(env::var_os("GOOGLEAPIS").unwrap_or(GOOGLEAPIS.into()));
     let hint = "set GOOGLEAPIS to a directory with google/api/annotations.proto";
@@ -49,7 +49,7 @@ pub(crate) fn compile(directory: &Path, arguments: &[&str]) -> Option<PathBuf> {
     Some(output)
 }
 
-/// Returns the code block of the manual that begins with this text.
+/// Returns the code block in `MANUAL.md` that begins with `start`.
 pub(crate) fn manual_block(start: &str) -> &'static str {
     let blocks = include_str!("../../MANUAL.md").split("```").skip(1).step_by(2);
     blocks
@@ -162,8 +162,8 @@ fn echo(method: &str, request: Bytes) -> Result<Messages, Status> {
     let failure = (code != 0).then_some(Err(status));
 
     if !method.ends_with("/Stream") {
-        // A failure normally becomes a trailers-only response. With `is_new`, send the headers
-        // first, and the failure in the trailers.
+        // A failure normally becomes a trailers-only response. If the request sets the `is_new`
+        // field, send the headers first instead, and then the failure in the trailers.
         return match failure {
             Some(Err(status)) if !is_new => Err(status),
             failure => Ok(stream::iter([failure.unwrap_or(Ok(reply))]).boxed()),

@@ -41,7 +41,7 @@ pub(crate) async fn nginx(
     nginx_with(directory, address, protocol, &format!("proxy_pass http://{upstream};")).await
 }
 
-/// Like [`nginx`], with these directives for all paths.
+/// Like [`nginx`], but uses the nginx directives in `location` for all paths.
 pub(crate) async fn nginx_with(
     directory: &Path,
     address: SocketAddr,
@@ -51,7 +51,8 @@ pub(crate) async fn nginx_with(
     nginx_with_zones(directory, address, protocol, "", location).await
 }
 
-/// Like [`nginx_with`], with more directives for the `http` block, where nginx declares its zones.
+/// Like [`nginx_with`], but also adds the directives in `zones` to the `http` block, where nginx
+/// declares shared memory zones.
 pub(crate) async fn nginx_with_zones(
     directory: &Path,
     address: SocketAddr,
@@ -85,8 +86,8 @@ async fn connect(proxy: SocketAddr, head: &str) -> TcpStream {
     stream
 }
 
-/// Begins uploads and downloads of 8 MB, which continue at 50 kB/s. A task ends if its transfer is
-/// aborted.
+/// Begins uploads and downloads of 8 MB, which continue at 50 kB/s. Returns one task for each
+/// transfer. A task ends if its transfer is aborted.
 async fn begin_slow_transfers(proxy: SocketAddr) -> JoinSet<()> {
     let mut transfers = JoinSet::new();
     for _ in 0..SLOW_CLIENTS {
@@ -123,7 +124,7 @@ async fn latency(proxy: SocketAddr) -> Duration {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn slow_clients_delay_others_no_more_than_behind_nginx() {
+async fn slow_clients_delay_other_clients_no_more_behind_the_gateway_than_behind_nginx() {
     if !has_python(&["flask", "gunicorn"]) || !installed("nginx") {
         return;
     }

@@ -127,7 +127,7 @@ async fn tokens_of_keycloak_entra_auth0_and_google_are_accepted() {
 }
 
 #[tokio::test]
-async fn new_signing_keys_work_at_once_and_known_ones_survive_an_outage_and_a_reload() {
+async fn new_signing_keys_work_at_once_and_known_keys_survive_a_provider_outage_and_a_reload() {
     let site = Site::start("", "[[route]]\nauth = true").await;
     let claims = json!({});
     assert_eq!(site.call("old", &claims).await.status, 503, "the client is not at fault");
@@ -160,7 +160,7 @@ async fn a_cached_token_is_rejected_after_a_reload_changes_the_audience() {
 }
 
 #[tokio::test]
-async fn a_withdrawn_key_stops_working() {
+async fn tokens_are_rejected_after_the_provider_withdraws_their_signing_key() {
     let site = Site::start("", "renew = '1s'\n[[route]]\nauth = true").await;
     let claims = json!({});
 

@@ -17,7 +17,7 @@ use crate::support::{
 const CLIENT: [u8; 4] = [127, 0, 0, 1];
 
 #[tokio::test]
-async fn stopping_lets_in_flight_requests_finish() {
+async fn shutdown_lets_in_flight_requests_finish() {
     let arrived = Arc::new(tokio::sync::Notify::new());
     let notify = Arc::clone(&arrived);
     let server = Upstream::start(move |_| {
@@ -108,7 +108,7 @@ async fn new_connections_are_served_during_the_shutdown_delay() {
 }
 
 #[tokio::test]
-async fn stopping_waits_for_a_request_that_is_still_on_its_way() {
+async fn shutdown_waits_for_the_first_request_on_an_already_accepted_connection() {
     for (is_console, line, status) in
         [(false, "GET /", 200), (true, "POST /upstreams/a/drain", 200), (true, "POST /reload", 503)]
     {
@@ -139,7 +139,7 @@ async fn stopping_waits_for_a_request_that_is_still_on_its_way() {
 }
 
 #[tokio::test]
-async fn stopping_cancels_requests_that_do_not_end_in_time() {
+async fn shutdown_cancels_requests_that_outlast_the_shutdown_timeout() {
     let server = Upstream::start(|_| async { std::future::pending().await }).await;
     let gateway = gateway("[timeouts]\nshutdown = \"200ms\"\n", &[server.address]).await;
     let address = gateway.address();
@@ -282,7 +282,7 @@ fn configuration_errors_show_the_line_and_what_is_expected() {
 }
 
 #[test]
-fn a_partial_section_keeps_the_other_defaults() {
+fn options_omitted_from_a_config_section_keep_their_defaults() {
     let text = format!("{UPSTREAM}[ejection]\nfailures = 50\n");
     let ejection = Config::parse("gateway.toml", &text).unwrap().ejection;
     let expected = Config::default().ejection.failures(50);
@@ -290,7 +290,7 @@ fn a_partial_section_keeps_the_other_defaults() {
 }
 
 #[test]
-fn the_error_for_a_missing_option_or_file_names_it() {
+fn config_errors_name_the_missing_option_or_file() {
     let error = |text| Config::parse("gateway.toml", text).unwrap_err().to_string();
     assert!(error("[[upstream]]\nid = \"a\"\n").contains("missing field `url`"));
     assert!(error("").contains("missing `[[upstream]]`"));
@@ -299,7 +299,7 @@ fn the_error_for_a_missing_option_or_file_names_it() {
 }
 
 #[test]
-fn the_example_file_shows_the_defaults() {
+fn the_example_config_file_matches_the_defaults() {
     let text = include_str!("../../gateway.toml");
     let shown = Config::parse("gateway.toml", text).unwrap_or_else(|error| panic!("{error}"));
     let default = Config { upstreams: shown.upstreams.clone(), ..Config::default() };

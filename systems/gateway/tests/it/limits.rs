@@ -10,7 +10,7 @@ use tokio::net::TcpStream;
 use crate::support::{Upstream, full, gateway, get, read, request, send, send_from, text};
 
 #[tokio::test]
-async fn a_client_gets_the_burst_and_then_the_rate() {
+async fn a_client_can_use_its_burst_and_is_then_limited_to_the_refill_rate() {
     let server = Upstream::named("a").await;
     let gateway = gateway("[limit]\nrate = \"20/s burst 50\"\n", &[server.address]).await;
 
@@ -41,7 +41,7 @@ async fn a_client_gets_the_burst_and_then_the_rate() {
 }
 
 #[tokio::test]
-async fn without_a_limit_all_requests_are_allowed() {
+async fn disabling_the_global_rate_limit_leaves_only_per_route_limits() {
     let upstream = Upstream::named("a").await;
     let options = "[limit]\nenabled = false\nrate = \"1/h\"\n\
                    [[route]]\nname = \"limited\"\npath = \"/limited\"\nlimit = { rate = \"1/h\" }\n\
@@ -107,7 +107,7 @@ async fn a_rate_limited_upload_gets_429_instead_of_100_continue() {
 }
 
 #[tokio::test]
-async fn clients_have_separate_limits() {
+async fn each_client_address_has_its_own_rate_limit() {
     let server = Upstream::named("a").await;
     for (options, requests) in [
         // Without trusted proxies, the limit applies to the connection's address, and
@@ -142,7 +142,7 @@ async fn clients_have_separate_limits() {
 }
 
 #[tokio::test]
-async fn requests_have_size_limits() {
+async fn oversized_request_bodies_get_413_and_oversized_headers_get_431() {
     let server = Upstream::start(|request: Request<Incoming>| async {
         let _ = request.into_body().collect().await;
         text("ok")

@@ -18,8 +18,8 @@ use crate::grpc_server::manual_block;
 use crate::observe::Process;
 use crate::support::{Upstream, full, text};
 
-/// The maximum memory of the process, in megabytes. The rest of the 1 GiB is for the kernel and for
-/// other clients.
+/// The most memory that the gateway may use, in megabytes. The rest of the test's assumed 1 GiB
+/// machine is for the kernel and for serving other clients.
 const MAX_MEMORY: u64 = 700;
 
 /// The number of connections that the attacker opens, which is ten times what `bounds.per_client`
@@ -206,8 +206,9 @@ async fn check(name: &str, options: &str, attack: impl AsyncFnOnce(&Process) -> 
     let server = server().await;
     let directory = tempfile::tempdir().unwrap();
     let bounds = manual_block("# For a machine with 1 GiB");
-    // Allow only a little disk space, because an attacker could use up any amount first. Without
-    // disk space, evicted responses that are still being sent stay in memory.
+    // Allow only a little disk space, to simulate an attacker who has already used up most of it.
+    // This is the worst case for memory: a response that is evicted from the cache while it is
+    // being sent then cannot move to disk.
     let options = format!("{options}\n{bounds}disk_per_client = 10_000_000");
     let process = Process::start(&[], directory.path(), &options, server.address);
 
@@ -221,7 +222,7 @@ async fn check(name: &str, options: &str, attack: impl AsyncFnOnce(&Process) -> 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn no_attack_exhausts_a_small_machine_or_locks_others_out() {
+async fn under_known_attacks_the_gateway_stays_within_its_memory_limit_and_serves_others() {
     let attacks = if testing::is_long() { &ATTACKS[..] } else { &ATTACKS[..3] };
     for (name, options, bytes) in attacks {
         check(name, options, async |process| {
@@ -234,7 +235,7 @@ async fn no_attack_exhausts_a_small_machine_or_locks_others_out() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn evicted_responses_that_are_still_being_read_fit_into_a_small_machine() {
+async fn memory_stays_bounded_while_clients_still_read_responses_evicted_from_the_cache() {
     if !testing::is_long() {
         return testing::skip("needs VOUSSOIR_LONG=1");
     }

@@ -44,8 +44,8 @@ pub(crate) async fn metric(gateway: &Gateway, name: &str) -> u64 {
     text.lines().find_map(|line| line.strip_prefix(name)?.trim().parse().ok()).expect(name)
 }
 
-/// A gateway that runs as a child process. Its output is only read up to the addresses that it
-/// prints at startup.
+/// A gateway that runs as a child process. At startup, we read its output only until it has printed
+/// its addresses.
 pub(crate) struct Process {
     pub(crate) child: Child,
     pub(crate) address: SocketAddr,

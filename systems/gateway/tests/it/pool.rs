@@ -66,7 +66,7 @@ async fn in_front_of(server: SocketAddr, timeouts: &str) -> Gateway {
 }
 
 #[tokio::test]
-async fn full_connections_and_unread_responses_do_not_stop_other_requests() {
+async fn http2_connections_at_their_stream_limit_or_with_unread_responses_block_no_request() {
     let server = server(|_, mut stream| async move { echo(&mut stream).await }).await;
     for (path, count) in [("/watch", 35), ("/large", 9)] {
         let gateway = in_front_of(server, "").await;
@@ -79,10 +79,10 @@ async fn full_connections_and_unread_responses_do_not_stop_other_requests() {
 }
 
 #[tokio::test]
-async fn a_client_that_cancels_many_requests_does_not_fail_those_of_other_clients() {
+async fn a_client_that_cancels_many_requests_does_not_make_other_clients_requests_fail() {
     for (rounds, concurrency) in [(1, 40), (40, 1)] {
-        // This server pauses until `resume` is set, so canceled streams pile up. With more than 20
-        // of them on a connection, it would close that connection.
+        // This server pauses until `resume` is set, so canceled streams pile up. If more than 20
+        // canceled streams piled up on one connection, the server would close that connection.
         let (resume, resumed) = watch::channel(false);
         let server = server(move |_, stream| {
             let mut resumed = resumed.clone();
@@ -114,8 +114,8 @@ async fn a_client_that_cancels_many_requests_does_not_fail_those_of_other_client
     }
 }
 
-/// Starts a server, and returns its address and a signal. After the signal, its open connections go
-/// silent, as if a firewall had dropped them.
+/// Starts a server, and returns its address and a `Notify`. Notifying it makes the server's open
+/// connections go silent, as if a firewall had dropped them.
 async fn behind_firewall() -> (SocketAddr, Arc<Notify>) {
     let signal = Arc::new(Notify::new());
     let forget = Arc::clone(&signal);
@@ -133,7 +133,7 @@ async fn behind_firewall() -> (SocketAddr, Arc<Notify>) {
 }
 
 #[tokio::test]
-async fn a_silent_connection_gets_no_more_requests() {
+async fn an_upstream_connection_that_stops_responding_is_not_reused() {
     let (server, forget) = behind_firewall().await;
     let gateway = in_front_of(server, "response = '2s'").await;
 
@@ -144,7 +144,7 @@ async fn a_silent_connection_gets_no_more_requests() {
 }
 
 #[tokio::test]
-async fn pings_end_the_streams_of_a_silent_connection() {
+async fn unanswered_http2_pings_end_the_streams_of_a_dead_upstream_connection() {
     let (server, forget) = behind_firewall().await;
     let gateway = in_front_of(server, "ping = '100ms'\nresponse = '2s'").await;
     let watch = send(&gateway, request("/watch").body(full("")).unwrap()).await;

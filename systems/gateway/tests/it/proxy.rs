@@ -110,7 +110,7 @@ async fn hop_by_hop_headers_are_removed() {
 }
 
 #[tokio::test]
-async fn each_request_has_one_id() {
+async fn the_upstream_and_the_client_see_the_same_request_id() {
     let (upstream, seen) = recorder().await;
     let gateway = gateway("", &[upstream.address]).await;
 

@@ -192,7 +192,7 @@ async fn a_reload_keeps_the_state_of_upstreams_and_running_requests() {
 }
 
 #[tokio::test]
-async fn a_reload_names_the_changes_that_need_a_restart() {
+async fn a_reload_reports_the_changed_options_that_need_a_restart() {
     let server = Upstream::named("a").await;
     let configured = Configured::start(&config("", &[&server])).await;
     assert!(configured.gateway.reload().unwrap().is_empty());
@@ -256,7 +256,7 @@ async fn a_reload_changes_the_timeouts() {
 }
 
 #[tokio::test]
-async fn each_request_is_one_line_of_the_log() {
+async fn each_request_writes_one_line_to_the_access_log() {
     let server = Upstream::start(|request: http::Request<_>| async move {
         http::Response::new(full(request.headers()["traceparent"].as_bytes().to_vec()))
     })

@@ -45,7 +45,7 @@ async fn a_client_whose_requests_fail_does_not_stop_the_service_for_others() {
 }
 
 #[tokio::test]
-async fn a_client_cannot_eject_the_upstream_that_its_cookie_names() {
+async fn a_client_cannot_get_an_upstream_ejected_by_targeting_it_with_a_cookie() {
     let a = with_broken_path().await;
     let b = with_broken_path().await;
     let gateway = gateway("[balance]\ncookie = 'server'\n", &[a.address, b.address]).await;
@@ -56,8 +56,9 @@ async fn a_client_cannot_eject_the_upstream_that_its_cookie_names() {
         read(send(&gateway, attack).await).await;
     }
 
-    // All ten requests must reach `a`, unless they took a second or more. Once an upstream has had
-    // no success for that long, even repeated failures with the same cookie can eject it.
+    // All ten requests must reach `a`, which shows that it was not ejected. The exception is a run
+    // that took a second or more, because after a second without any success, an upstream can be
+    // ejected even by failures that all have the same cookie.
     assert!(a.requests() == 10 || start.elapsed() >= Duration::from_secs(1), "{}", a.requests());
 }
 
@@ -152,7 +153,7 @@ async fn attempt_timeouts_eject_a_hanging_upstream() {
 }
 
 #[tokio::test]
-async fn killing_an_upstream_loses_no_request_after_failed_health_checks() {
+async fn no_request_fails_once_health_checks_have_detected_a_dead_upstream() {
     let a = Upstream::named("a").await;
     let b = Upstream::named("b").await;
     let gateway = gateway("", &[a.address, b.address]).await;

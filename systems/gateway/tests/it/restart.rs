@@ -150,7 +150,7 @@ async fn the_old_process_keeps_serving_if_the_new_one_fails_to_start() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_restart_hands_over_registrations_and_drains() {
+async fn a_restart_preserves_registered_upstreams_and_their_drained_state() {
     const TOKEN: &str = "the-token-of-default";
     let a = Upstream::named("a").await;
     let other = Upstream::named("other").await;
@@ -198,7 +198,8 @@ async fn a_restart_hands_over_registrations_and_drains() {
     testing::until("all registrations", async || late().await == 20).await;
 
     // Nothing listens on the ports of these 20 servers, so they become unhealthy. After the next
-    // restart, the new process must know that before it has run its own health checks.
+    // restart, the new process must show them as unhealthy even before it has run its own health
+    // checks.
     let unhealthy = async || upstreams().await.matches("\"unhealthy\"").count();
     testing::until("the checks fail", async || unhealthy().await == 20).await;
     program.restart().await;

@@ -18,8 +18,8 @@ use crate::support::{
     status, text,
 };
 
-/// Starts a gateway with one upstream for each pair of a cluster name and an address. Each
-/// upstream's id is its index.
+/// Starts a gateway with one upstream for each `(cluster name, address)` in `clusters`. An
+/// upstream's id is its index in that list.
 async fn gateway(options: &str, clusters: &[(&str, SocketAddr)]) -> Gateway {
     let mut file = format!(
         "listen = \"127.0.0.1:0\"\n[console]\nlisten = \"127.0.0.1:0\"\n{ONLY_CALLS}{options}\n"
@@ -50,7 +50,7 @@ async fn path() -> Upstream {
 }
 
 #[tokio::test]
-async fn the_first_route_that_matches_answers() {
+async fn a_request_goes_to_the_first_matching_route() {
     let shop = Upstream::named("shop").await;
     let beta = Upstream::named("beta").await;
     let old = path().await;
@@ -89,7 +89,7 @@ async fn the_first_route_that_matches_answers() {
 }
 
 #[tokio::test]
-async fn a_canary_gets_its_exact_share() {
+async fn a_canary_cluster_gets_exactly_its_configured_share_of_requests() {
     let stable = Upstream::named("stable").await;
     let canary = Upstream::named("canary").await;
     let route = "[[route]]\nname = \"all\"\nto = { stable = 95, canary = 5 }\n";
@@ -136,8 +136,8 @@ async fn a_cluster_whose_only_reachable_upstream_is_draining_gets_no_requests() 
     let gateway = gateway(options, &clusters).await;
     command(&gateway, "/upstreams/1/drain").await;
 
-    // The first attempt that goes to the canary finds its remaining upstream unreachable. From then
-    // on, all requests go to the stable cluster, including the retry of that attempt.
+    // The canary cluster has one draining upstream and one closed port. Once an attempt has failed
+    // on the closed port, its retry and all later requests go to the stable cluster.
     for _ in 0..20 {
         assert_eq!(get(&gateway, "/").await.body, "stable");
     }
@@ -198,7 +198,7 @@ async fn the_prefix_of_a_path_can_be_replaced() {
 }
 
 #[tokio::test]
-async fn a_route_can_have_its_own_limit() {
+async fn a_route_can_have_its_own_rate_limit() {
     let server = Upstream::named("a").await;
     let routes = "[[route]]\nname = \"login\"\npath = \"/login\"\nlimit = { rate = \"2/h\" }\n\
                   [[route]]\nname = \"other\"\n";
@@ -295,7 +295,7 @@ async fn retries_stay_within_their_budget() {
 }
 
 #[tokio::test]
-async fn faults_can_be_injected() {
+async fn a_route_with_fault_injection_responds_with_503_without_calling_the_upstream() {
     let server = Upstream::named("a").await;
     let route = "[[route]]\nname = \"all\"\nfaults = { error_rate = 1.0 }\n";
     let gateway = gateway(route, &[("default", server.address)]).await;
@@ -360,7 +360,7 @@ async fn a_hash_ring_sends_equal_paths_to_the_same_upstream() {
 }
 
 #[tokio::test]
-async fn a_cookie_keeps_a_browser_at_its_upstream() {
+async fn a_sticky_cookie_sends_a_browser_to_the_same_upstream() {
     let a = Upstream::named("a").await;
     let b = Upstream::named("b").await;
     let options = "[balance]\nalgorithm = \"round_robin\"\ncookie = \"server\"\n";
@@ -376,7 +376,7 @@ async fn a_cookie_keeps_a_browser_at_its_upstream() {
 }
 
 #[tokio::test]
-async fn standbys_are_used_only_if_the_others_are_down() {
+async fn a_standby_upstream_takes_over_when_the_primary_is_down() {
     let standby = Upstream::named("standby").await;
     let text = format!(
         "listen = \"127.0.0.1:0\"\n[console]\nlisten = \"127.0.0.1:0\"\n\
@@ -393,7 +393,7 @@ async fn standbys_are_used_only_if_the_others_are_down() {
 }
 
 #[tokio::test]
-async fn a_hash_of_the_address_keeps_each_client_at_one_upstream() {
+async fn hashing_the_client_address_sends_each_client_to_the_same_upstream() {
     let a = Upstream::named("a").await;
     let b = Upstream::named("b").await;
     let options = "[balance]\nhash = 'client'\n[client]\ntrusted_proxies = ['127.0.0.1/32']";

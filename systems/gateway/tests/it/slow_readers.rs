@@ -56,7 +56,7 @@ async fn a_client_that_reads_nothing_is_disconnected() {
 }
 
 #[tokio::test]
-async fn clients_that_read_slowly_or_wait_are_served() {
+async fn clients_that_read_slowly_or_wait_for_a_slow_upstream_get_their_whole_response() {
     let (gateway, _server) = start().await;
     let mut late = ask(&gateway, "/late").await;
     let mut slow = ask(&gateway, "/").await;

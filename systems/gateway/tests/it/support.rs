@@ -123,8 +123,8 @@ pub(crate) fn closed_port() -> SocketAddr {
 }
 
 /// Returns a free address for a server that starts later. `host` is the last byte of a loopback
-/// address. Tests use different values, so that they do not take each other's ports in the
-/// meantime.
+/// address. Each test passes a different `host`, so that no other test takes the port before the
+/// server starts.
 pub(crate) fn free_address(host: u8) -> SocketAddr {
     let any = SocketAddr::from(([127, 0, 21, host], 0));
     std::net::TcpListener::bind(any).unwrap().local_addr().unwrap()
@@ -243,7 +243,8 @@ pub(crate) async fn ask(gateway: &Gateway, line: &str, headers: &[(&str, &str)])
 pub(crate) const KEY: &str = "[[auth.key]]\nname = 'ada'\n\
     sha256 = '15b5f344504549a217d5e34c7ae9b0af03c413536b0d0c0fc48822ac8922d3c8'\n";
 
-/// Sends bytes to the gateway and returns all bytes that it sends until it closes the connection.
+/// Sends raw bytes to the gateway, and returns everything that the gateway sends back before
+/// closing the connection.
 pub(crate) async fn send_raw(gateway: &Gateway, bytes: &str) -> String {
     let mut stream = TcpStream::connect(gateway.address()).await.unwrap();
     stream.write_all(bytes.as_bytes()).await.unwrap();

@@ -44,7 +44,8 @@ pub(crate) fn config(directory: &Path, names: &[&str], upstream: SocketAddr) -> 
     )
 }
 
-/// Connects to a host, and trusts only this certificate.
+/// Opens a TLS connection to the gateway under the name `host`, trusting only the certificate
+/// `trusted`.
 async fn connect(
     gateway: &Gateway,
     host: &'static str,
@@ -155,7 +156,7 @@ async fn an_http2_response_that_is_not_read_is_canceled_after_the_send_timeout()
 }
 
 #[tokio::test]
-async fn a_reload_replaces_certificates() {
+async fn a_configuration_reload_replaces_tls_certificates() {
     let directory = tempfile::tempdir().unwrap();
     let old = certificate(directory.path(), "a.test");
     let server = secured().await;
@@ -175,7 +176,7 @@ async fn a_reload_replaces_certificates() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn curl_can_use_every_version_of_http() {
+async fn curl_can_use_http_1_0_and_1_1_and_with_tls_also_http_2() {
     if !testing::installed("curl") {
         return;
     }
@@ -211,7 +212,7 @@ async fn curl_can_use_every_version_of_http() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn websockets_of_express_work_with_and_without_tls() {
+async fn websockets_to_an_express_js_upstream_work_with_and_without_tls() {
     let directory = tempfile::tempdir().unwrap();
     certificate(directory.path(), "a.test");
     // Only reserve an address here. `websocket.mjs` starts the upstream on it.

@@ -1,4 +1,5 @@
-//! The gateway remembers accepted tokens, but never accepts one that the full check would reject.
+//! The gateway caches the tokens that it has accepted. These tests check that the cache does not
+//! let a token through that a fresh verification would reject.
 
 use jsonwebtoken::get_current_timestamp;
 use serde_json::json;

@@ -122,7 +122,7 @@ async fn a_tonic_server_with_an_annotated_api_answers_curl() {
 }
 
 #[tokio::test]
-async fn paths_and_queries_set_fields() {
+async fn path_variables_and_query_parameters_set_grpc_message_fields() {
     let Some(echo) = Echo::start("", "").await else { return };
 
     echo.assert_echoes(&[
@@ -156,7 +156,7 @@ async fn paths_and_queries_set_fields() {
 }
 
 #[tokio::test]
-async fn a_body_is_the_whole_message_or_one_field() {
+async fn a_json_body_sets_the_whole_grpc_message_or_one_field() {
     let Some(echo) = Echo::start("", "").await else { return };
     let long = "é".repeat(1_000_000);
 
@@ -173,8 +173,9 @@ async fn a_body_is_the_whole_message_or_one_field() {
             r#"PATCH /items/a?count=1 {"name": "b", "count": 2}"#,
             json!({ "count": 1, "child": { "name": "a", "count": 2 }, "mask": "count,name" }),
         ),
-        // The generated mask includes fields that are set to their default values. It names lists,
-        // maps, and well-known types as a whole, without their contents.
+        // The field mask that the gateway generates from a `PATCH` body includes fields that are
+        // set to their default values. The mask names lists, maps, and well-known types as a whole,
+        // without their contents.
         (
             concat!(
                 r#"PATCH /items/a {"isNew": false, "child": {"count": 0, "child": {}}, "#,
@@ -206,7 +207,7 @@ async fn a_body_is_the_whole_message_or_one_field() {
 }
 
 #[tokio::test]
-async fn an_invalid_request_gets_400_with_its_field_and_reaches_no_server() {
+async fn an_invalid_request_gets_a_400_that_names_the_bad_field_and_reaches_no_server() {
     let Some(echo) = Echo::start("", "").await else { return };
 
     for (line, field) in [
@@ -258,7 +259,7 @@ async fn an_invalid_request_gets_400_with_its_field_and_reaches_no_server() {
 }
 
 #[tokio::test]
-async fn options_choose_the_services_and_the_style_of_json() {
+async fn transcode_options_select_the_grpc_services_and_the_json_format() {
     let options =
         "services = ['test.Echo'], ignore_unknown = true, emit_defaults = true, proto_names = true";
     let Some(echo) = Echo::start(options, "").await else { return };
@@ -292,7 +293,7 @@ async fn grpc_codes_map_to_standard_http_statuses_and_keep_their_details() {
 }
 
 #[tokio::test]
-async fn a_stream_is_one_line_for_each_message_and_one_for_its_error() {
+async fn a_grpc_stream_becomes_one_json_line_per_message_and_a_final_line_for_an_error() {
     let Some(echo) = Echo::start("", "").await else { return };
 
     let answer = echo.send("GET /stream?count=3000&name=%0A").await;
@@ -394,7 +395,7 @@ async fn transcoded_calls_are_subject_to_the_routes_auth_and_rate_limit() {
 }
 
 #[tokio::test]
-async fn neither_a_verb_nor_grpc_evades_a_protected_path() {
+async fn neither_a_custom_verb_suffix_nor_a_direct_grpc_call_bypasses_a_protected_path() {
     let directory = TempDir::new().unwrap();
     let Some(file) = compile(directory.path(), &["--include_imports", "echo.proto"]) else {
         return;
@@ -439,7 +440,7 @@ async fn reads_are_retried_writes_are_not_and_a_failing_server_is_ejected() {
     until(&echo.gateway, "a", "state", "ejected").await;
 }
 
-/// Returns a `.proto` file with one method for each rule.
+/// Returns a `.proto` file with one gRPC method for each of the `google.api.http` rules in `rules`.
 fn proto(rules: &[&str]) -> String {
     let methods = rules.iter().enumerate().map(|(index, rule)| {
         format!("rpc M{index}(Item) returns (Item) {{ option (google.api.http) = {{ {rule} }}; }}")
@@ -452,7 +453,7 @@ fn proto(rules: &[&str]) -> String {
 }
 
 #[tokio::test]
-async fn a_check_reports_a_bad_descriptor_set_and_a_reload_keeps_the_old_one() {
+async fn a_bad_descriptor_set_fails_the_config_check_and_a_reload_keeps_the_old_api() {
     let directory = TempDir::new().unwrap();
     let write = |name, text: &str| fs::write(directory.path().join(name), text).unwrap();
     let build = |rules: &[&str]| {
@@ -531,8 +532,8 @@ async fn a_request_over_the_transcoding_memory_limit_never_reaches_the_server() 
     assert_eq!(echo.send(&post(3_000_000)).await.status, 429);
     assert_eq!(*echo.server.calls.lock(), 0);
 
-    // This request also exceeds the client's share. It is accepted anyway, because a quarter of the
-    // total memory stays free.
+    // This request also needs more than `transcode_memory_per_client`. The gateway accepts it
+    // anyway, because at least a quarter of `transcode_memory` remains free.
     assert_eq!(echo.send(&post(800_000)).await.status, 200);
     until_metric(&echo.gateway, "gateway_transcode_memory_bytes 0").await;
 }
@@ -545,7 +546,7 @@ async fn a_response_does_not_count_toward_the_transcoding_memory_limit() {
     };
 
     // Ask for a response with 5,000 children. Each takes 4 bytes on the wire, but about 800 in
-    // memory, so the decoded response exceeds the client's share of 2 MiB.
+    // memory, so the decoded response exceeds `transcode_memory_per_client` (2 MiB).
     let children = BASE64_STANDARD.encode([0x4a, 2, 0x10, 1].repeat(5000));
     let post =
         request("/items").method("POST").body(full(json!({ "reply": children }).to_string()));

@@ -32,9 +32,9 @@ impl Admin {
             without_data.extend(nodes.iter().cloned());
         }
 
-        // Report the possible loss whenever more than `reported` nodes are without data. An
-        // ordinary removal loses nothing if one node is missing, so its report starts at two nodes,
-        // and shows the operator what `--force` would lose.
+        // Warn about possible data loss whenever `without_data` has more than `reported` nodes.
+        // Without `--force`, one missing node loses nothing, so the warnings start at two nodes,
+        // and show the operator what `--force` would lose.
         let mut reported = usize::from(!force);
         let mut shown = Reasons::new();
         loop {
@@ -90,7 +90,8 @@ impl Admin {
         join_all(topology.nodes.iter().filter(remains).map(knows)).await.into_iter().all(|it| it)
     }
 
-    /// Returns the members that are down or abandoned, or that may have lost their disk.
+    /// Returns the members whose data is unavailable: those that are down, that were given up with
+    /// `--force`, or that may have lost their disk.
     async fn without_data(&self, topology: &Topology, ours: &Status) -> BTreeSet<NodeId> {
         let lacks_data = async |node: &NodeId| {
             let is_lost = ours.down.contains(node)

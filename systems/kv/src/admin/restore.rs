@@ -130,7 +130,8 @@ impl Admin {
             );
         }
 
-        // A directory that is damaged, or that its node was still filling, counts as missing.
+        // A directory counts as missing if it is damaged, or if its node had not finished
+        // recovering its data.
         let has_backup = |node: &NodeId| {
             sources.iter().any(|Source { metadata, damage, .. }| {
                 let is_filled = metadata.is_complete || metadata.backup_grace.is_some();
@@ -212,7 +213,8 @@ impl Admin {
         Ok(count)
     }
 
-    /// Sends `node` the records for which it is a replica. Returns how many of them it rejected.
+    /// Sends `node` the records for which it is a replica. Returns how many records the node
+    /// rejected.
     async fn send(
         &self,
         records: &Records,

@@ -1,4 +1,5 @@
-//! The Redis commands that a store without consensus can offer, and a few of its own.
+//! The Redis commands that a store without consensus can offer, and a few commands that only this
+//! store has, such as `VGET`.
 
 mod arguments;
 mod many;
@@ -56,7 +57,7 @@ impl Command {
     }
 
     /// Returns the keys that the command reads or writes, and whether it writes. Returns `None` if
-    /// the command must run alone.
+    /// the command must not run concurrently with other commands from the same connection.
     pub(crate) fn keys(&self) -> Option<(&[Bytes], bool)> {
         match &*self.name {
             "GET" | "GETRANGE" | "STRLEN" | "TYPE" | "TTL" | "PTTL" | "EXPIRETIME"
@@ -65,13 +66,14 @@ impl Command {
             "SET" | "SETEX" | "PSETEX" | "VSET" => Some((self.arguments.get(..1)?, true)),
             "DEL" | "UNLINK" => Some((&self.arguments, true)),
             "PING" | "ECHO" => Some((&[], false)),
-            // All other commands run alone. That includes `MGET` and `VGET`, whose replies can be
-            // so large that a batch of them could exhaust the memory.
+            // All other commands run one at a time. That includes `MGET` and `VGET`, whose replies
+            // can be so large that a concurrent batch of them could exhaust the memory.
             _ => None,
         }
     }
 
-    /// Returns how much of its client's share the command takes while it runs.
+    /// Returns how many units of its client's concurrency limit (`Share`) the command occupies
+    /// while it runs.
     pub(crate) fn cost(&self) -> u32 {
         let count = |keys: usize| keys.clamp(1, MAX_COST as usize) as u32;
         let cost = match (&*self.name, self.keys()) {

@@ -83,9 +83,9 @@ impl Connection {
 
     /// Runs a batch of commands concurrently, and writes their replies.
     ///
-    /// The client's own permit is held while the replies are written. All commands finish before
-    /// the writing begins, so a client that does not read its replies holds none of the permits
-    /// that all clients share.
+    /// While the replies are written, only the permit from this client's own `Share` is held. All
+    /// commands have finished by then, so a client that does not read its replies holds none of the
+    /// permits that other clients need.
     async fn run_batch(&mut self, batch: &[Command]) -> io::Result<()> {
         let permit = self.share.commands(batch.iter().map(Command::cost).sum()).await;
         let replies = if let Err(failure) = &permit {
@@ -129,8 +129,13 @@ impl Connection {
 }
 
 /// Returns how many commands from the start of the list can run concurrently. The batch ends before
-/// a command that must run alone, that would exceed [`MAX_COST`], or that shares a key with an
-/// earlier command when either of them writes it.
+/// the first command that:
+///
+/// * must run alone,
+///
+/// * would take the batch's total cost above [`MAX_COST`], or
+///
+/// * shares a key with an earlier command, if either of the two writes that key.
 fn batch_size(commands: &[Command]) -> usize {
     let mut read = HashSet::new();
     let mut written = HashSet::new();

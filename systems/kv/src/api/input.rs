@@ -1,5 +1,5 @@
-//! The input buffer of a client's connection. Before the node reads the rest of a large command, it
-//! must get a permit from the client's share.
+//! The input buffer of a client's connection. To limit memory use, the node reads the rest of a
+//! large command only after it has acquired a permit from that client's `Share`.
 
 use std::io;
 use std::time::Duration;
@@ -21,7 +21,8 @@ const MAX_COMMANDS: usize = 64;
 /// The maximum size of one read. A command of at least this length counts as large.
 const CHUNK: usize = 32 << 10;
 
-/// The length at which a command counts as huge. A command with only one value stays below it.
+/// The length at which a command counts as huge, and needs a second permit. Only a command with
+/// several values can be this long.
 const HUGE: usize = 2 << 20;
 
 /// The time in which the rest of a large command must arrive.

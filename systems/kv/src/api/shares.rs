@@ -22,8 +22,9 @@ use crate::message::Consistency;
 use crate::node::Node;
 use crate::record::Record;
 
-/// The cost of reading a key, where writing a key costs 1. Reads cost more because they can fetch a
-/// large value from each replica, whereas the value of a write is already limited as input.
+/// How many units of a client's share it takes to read a key. Writing a key takes 1. Reads take
+/// more because they can fetch a large value from each replica, whereas a write's value is already
+/// covered by the limits on large inputs.
 pub(super) const READ_COST: u32 = 4;
 
 /// The maximum total cost of the commands that one connection runs concurrently. It is half of the
@@ -31,12 +32,13 @@ pub(super) const READ_COST: u32 = 4;
 /// other connections.
 pub(super) const MAX_COST: u32 = 64;
 
-/// The cost that a client's share allows for each unit of `--client-requests`.
+/// The total cost of the commands that a client can run at once is this number times
+/// `--client-requests`.
 const UNITS: u32 = 16;
 
-/// The number of bytes that a client's reads can have in flight from each replica, for each unit of
-/// `--client-requests`. They are limited because other clients' commands queue behind them on the
-/// connections between the nodes.
+/// A client's reads can have this many bytes times `--client-requests` in flight from each replica.
+/// The bytes are limited because other clients' commands queue behind them on the connections
+/// between the nodes.
 const READ_BYTES: u32 = 512 << 10;
 
 /// The record size that is assumed for a client's first reads.
@@ -83,8 +85,9 @@ pub(crate) struct Share {
     commands: Arc<Semaphore>,
     max_read_bytes: u32,
     read_bytes: Arc<Semaphore>,
-    /// The size to assume for the client's next read. It rises to the size of a large record at
-    /// once, and shrinks by up to 1/32 with each smaller one.
+    /// The record size to assume for the client's next read. After a larger record is read, the
+    /// estimate jumps to that record's size. After a smaller record, the estimate shrinks by up to
+    /// 1/32.
     expected_size: AtomicUsize,
     large_inputs: Arc<Semaphore>,
     huge_inputs: Arc<Semaphore>,
@@ -105,7 +108,8 @@ impl Share {
         }
     }
 
-    /// Waits until the client may run commands with this cost, and hold their replies.
+    /// Waits until the client's share has room for commands with this total cost. The permit covers
+    /// running the commands and keeping their replies in memory.
     pub(super) async fn commands(&self, cost: u32) -> Outcome<OwnedSemaphorePermit> {
         acquire(&self.commands, cost.min(self.units)).await
     }
@@ -135,8 +139,9 @@ impl Share {
         Ok(record)
     }
 
-    /// Adjusts a charge to the record's real size, as far as permits are available. It does not
-    /// wait for more, because two reads that each hold permits and wait for more could deadlock.
+    /// Adjusts the permits in `charge` to the record's real size. If the record is larger than
+    /// estimated, takes only the permits that are available now, because two reads that each hold
+    /// permits and wait for more could deadlock.
     fn correct(&self, charge: &mut OwnedSemaphorePermit, size: usize) {
         let charged = charge.num_permits();
         if size <= charged {

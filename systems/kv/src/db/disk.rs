@@ -4,9 +4,9 @@
 //! position on the ring: 8 bytes   key   →   when this node stored it: 8 bytes   record
 //! ```
 //!
-//! The engine keeps one key of each 4 KiB block in memory, so keys that fill a block would all stay
-//! in memory. A long key is therefore shortened to a prefix and its SHA-256 digest. The whole key
-//! is stored in front of the value, after 2 bytes that hold its length.
+//! The engine keeps one key of each 4 KiB block in memory. If keys were as large as a block, all of
+//! them would stay in memory. A long key is therefore shortened to a prefix and its SHA-256 digest.
+//! The whole key is stored in front of the value, after 2 bytes that hold the key's length.
 
 use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
@@ -30,7 +30,7 @@ use super::seal::{Seal, Witness, checksum};
 use crate::record::{Record, Records};
 use crate::topology::position;
 
-/// The maximum number of records in one message.
+/// The maximum number of records in one message between nodes.
 pub(crate) const PAGE: usize = 256;
 
 /// The size in bytes at which a message is full, and gets no more records.
@@ -39,18 +39,19 @@ pub(crate) const PAGE_BYTES: usize = 512 << 10;
 /// The advice for a directory that cannot be used.
 pub(crate) const START_EMPTY: &str = "start the node with an empty directory and --join";
 
-/// The key of the [`Metadata`]. Change it whenever the format of the directory changes.
+/// The key under which the [`Metadata`] is stored. Change this key whenever the format of the
+/// directory changes.
 const FORMAT: &str = "format 4";
 
-/// The key of the [`Seal`].
+/// The key under which the [`Seal`] is stored.
 const SEAL: &str = "seal";
 
-/// The size at which the memtable, which holds the newest records, is flushed to a file. The disk's
-/// reserve must have room for several memtables.
+/// The size at which the memtable, which holds the newest records, is flushed to a file. The
+/// reserved disk space (`Disk::reserve`) must have room for several memtables.
 const MEMTABLE_BYTES: u64 = 16 << 20;
 
-/// The free space that a commit needs in addition to its records. It is checked in advance, because
-/// the engine rejects all writes after one has failed.
+/// The free space that a commit needs in addition to its records. The space is checked before each
+/// commit, because after one failed write, the engine rejects all further writes.
 const HEADROOM: u64 = 1 << 20;
 
 /// The maximum length of a key that is stored without being shortened.
@@ -64,21 +65,22 @@ pub(crate) type Change<'a> = (&'a Bytes, Option<&'a [u8]>, &'a Record);
 pub(crate) struct Disk {
     pub(crate) health: Health,
     directory: PathBuf,
-    /// The free space below which the disk counts as full. The rest is reserved for deletions,
-    /// repairs, and compactions.
+    /// The free space below which the disk counts as full. This last part of the disk is reserved
+    /// for deletions, repairs, and compactions.
     reserve: u64,
     /// The free space at the last measurement.
     free: AtomicU64,
     db: Database,
     data: Keyspace,
     meta: Keyspace,
-    /// The last commit's seal, and the witness file. The lock serializes commits, as the engine
-    /// would anyway. Readers do not take it.
+    /// The `Seal` that the last commit wrote, and the file that records the number of commits. The
+    /// lock serializes commits, as the engine would anyway. Readers do not take the lock.
     last_commit: Mutex<(Seal, Witness)>,
 }
 
 impl Disk {
-    /// Opens or creates a directory. Also returns its metadata, unless it is new.
+    /// Opens or creates a data directory. Also returns the stored metadata, which is `None` for a
+    /// new directory.
     pub(crate) fn open(directory: &Path) -> Result<(Self, Option<Metadata>), Error> {
         Self::try_open(directory).map_err(|error| {
             let problem = match error.downcast_ref() {
@@ -99,7 +101,8 @@ impl Disk {
             let options = KeyspaceCreateOptions::default().with_kv_separation(apart);
             options.max_memtable_size(MEMTABLE_BYTES)
         })?;
-        // Keep this memtable small, because every commit adds a new version of the seal to it.
+        // Keep this memtable small, because every commit writes a new `Seal` to it, and old
+        // versions stay in memory until the memtable is flushed.
         let meta =
             db.keyspace("meta", || KeyspaceCreateOptions::default().max_memtable_size(1 << 20))?;
 
@@ -168,8 +171,9 @@ impl Disk {
         self.data.iter().map(|entry| self.health.check(decode_entry(entry)))
     }
 
-    /// Returns up to `limit` keys and records of a range of the ring, beginning after the key
-    /// `after`. Also returns the last key if there may be more.
+    /// Returns up to `limit` keys with their records from a range of the hash ring, beginning after
+    /// the key `after`. If there may be more, also returns the last key, as the cursor for the next
+    /// call.
     pub(crate) fn range(
         &self,
         range: &RangeInclusive<u64>,
@@ -241,8 +245,8 @@ impl Disk {
         fits
     }
 
-    /// Returns whether at least half of the reserve is free. Repairs may use the first half,
-    /// because reads and recoveries depend on being able to repair replicas.
+    /// Returns whether at least half of the reserved disk space is free. Repairs may use up the
+    /// other half, because reads and recoveries depend on being able to repair replicas.
     pub(super) fn has_space_for_repairs(&self) -> bool {
         self.free.load(Ordering::Relaxed) >= self.reserve / 2
     }

@@ -19,7 +19,8 @@ pub(crate) const DISK_TIMEOUT: Duration = Duration::from_secs(5);
 #[serde(rename_all = "snake_case")]
 pub(crate) enum DiskState {
     Ok,
-    /// The free space has fallen below the reserve. Reads, deletions, and repairs still work.
+    /// The free space has fallen below the minimum that the node keeps in reserve. Reads,
+    /// deletions, and repairs still work.
     Full,
     /// A write has not returned within [`DISK_TIMEOUT`].
     Hung,
@@ -28,8 +29,9 @@ pub(crate) enum DiskState {
 }
 
 impl DiskState {
-    /// Returns whether the node can act as a replica. A full disk does not count as down, because
-    /// the disks of a cluster tend to fill up together, and then nobody could read or delete.
+    /// Returns whether the node can act as a replica. A node with a full disk still can. The disks
+    /// of a cluster tend to fill up together, so if such nodes counted as down, nobody could read
+    /// or delete.
     pub(crate) fn is_usable(self) -> bool {
         matches!(self, Self::Ok | Self::Full)
     }

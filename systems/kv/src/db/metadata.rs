@@ -14,7 +14,7 @@ use super::{DISK_TIMEOUT, DiskState, Store};
 use crate::cluster::Cluster;
 use crate::topology::{Members, NodeId, Topology};
 
-/// The error of a node whose `--members` have not met yet.
+/// The error message of a node that is still waiting to form a cluster with the other `--members`.
 pub(crate) const NO_CLUSTER: &str = "the node is still waiting for the other --members";
 
 /// The metadata of a data directory or a backup. Times are in milliseconds since 1970.
@@ -23,15 +23,15 @@ pub(crate) struct Metadata {
     pub(crate) node: NodeId,
     pub(crate) cluster: Cluster,
     pub(crate) members: Members,
-    /// When the node was last known to run, or when the backup began.
+    /// When the node was last known to be running. In a backup, this is when the backup began.
     pub(crate) ran: u64,
     /// When the node last dropped values without leaving tombstones, either by handing keys over to
     /// other nodes or by starting with a new directory. Its backups from before that time can still
     /// contain those values.
     pub(crate) dropped: u64,
-    /// Whether the directory is expected to have all writes that the node has acknowledged. It is
-    /// `false` for a backup, and for an empty directory that may be replacing a lost one, until the
-    /// node has recovered.
+    /// Whether the directory is expected to have all writes that the node has acknowledged. This is
+    /// `false` for a backup, and for an empty directory that may be replacing a lost one. It
+    /// becomes `true` when the node has recovered.
     pub(crate) is_complete: bool,
     /// The `--grace` of the node that was backed up, or `None` if this is not a backup.
     pub(crate) backup_grace: Option<Duration>,
@@ -48,8 +48,8 @@ pub(crate) struct MetadataStore {
 }
 
 impl MetadataStore {
-    /// Creates the store for a node that has no cluster yet. Until it has one, the topology
-    /// consists of `members`.
+    /// Creates the store for a node that has no cluster yet. Until the node belongs to a cluster,
+    /// the topology consists of `members`.
     pub(crate) fn new(store: Arc<Store>, members: Members) -> Result<Arc<Self>, Error> {
         let topology = RwLock::new(Arc::new(Topology::new(members)?));
         Ok(Arc::new(Self { store, current: RwLock::default(), topology, turn: Arc::default() }))
@@ -63,7 +63,7 @@ impl MetadataStore {
         Arc::clone(&self.topology.read())
     }
 
-    /// Stores the first metadata of this run.
+    /// Stores the metadata for the first time since the process started.
     pub(crate) async fn init(self: &Arc<Self>, metadata: Metadata) -> Result<(), Error> {
         self.save(metadata, Arc::clone(&self.turn).lock_owned().await).await
     }
@@ -93,7 +93,7 @@ impl MetadataStore {
     }
 
     /// Saves the metadata, and then updates the copy in memory. Both steps run on a blocking
-    /// thread, so that canceling the caller cannot leave the disk newer than the memory.
+    /// thread, so that canceling the caller cannot leave the copy in memory outdated.
     async fn save(self: &Arc<Self>, new: Metadata, turn: OwnedMutexGuard<()>) -> Result<(), Error> {
         let this = Arc::clone(self);
         let save = move || {

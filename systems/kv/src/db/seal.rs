@@ -18,18 +18,18 @@ const FILE: &str = "commits";
 #[derive(Clone, Copy, Default, Serialize, Deserialize)]
 pub(super) struct Seal {
     pub(super) commits: u64,
-    /// The sum of the [`checksum`] of all records. It detects writes that are missing from the
-    /// middle of the log.
+    /// The sum of every record's [`checksum`]. The sum reveals writes that are missing from the
+    /// middle of the write-ahead log.
     pub(super) checksum: u64,
 }
 
-/// Returns the checksum of one version of a key, or 0 if the key has none.
+/// Returns the checksum of `key` and its `version`, or 0 if `version` is `None`.
 pub(super) fn checksum(key: &[u8], version: Option<&[u8]>) -> u64 {
     version.map_or(0, |version| position(&[key, version].concat()))
 }
 
-/// A file next to the database that holds the number of commits. It reveals writes that are missing
-/// from the end of the log.
+/// A file that holds the number of commits, and is stored next to the database. It reveals writes
+/// that are missing from the end of the write-ahead log.
 pub(super) struct Witness(File);
 
 impl Witness {
@@ -48,15 +48,15 @@ impl Witness {
         Ok(bytes.first_chunk().copied().map_or(0, u64::from_be_bytes))
     }
 
-    /// Records the number of durable commits. No `fsync` is needed, because if a crash leaves an
-    /// older, lower number, that cannot cause a false alarm.
+    /// Records the number of durable commits. No `fsync` is needed: a crash may leave an older,
+    /// lower number, but only a number that is too high would wrongly indicate lost writes.
     pub(super) fn record(&mut self, commits: u64) -> io::Result<()> {
         self.0.rewind()?;
         ignore_full_disk(self.0.write_all(&commits.to_be_bytes()))
     }
 
-    /// Syncs the file. It first writes a byte after the number, so that the sync reaches the disk
-    /// even on an idle node.
+    /// Syncs the file, which serves as a health check of the disk. Writes a byte after the commit
+    /// count first, so that the sync reaches the disk even on an idle node.
     pub(super) fn sync(&mut self) -> io::Result<()> {
         self.0.seek(SeekFrom::Start(8))?;
         ignore_full_disk(self.0.write_all(b"\n").and_then(|()| self.0.sync_data()))

@@ -1,5 +1,5 @@
-//! For each other node, a Merkle tree of the keys that both nodes store. Two nodes agree if their
-//! trees do.
+//! For each other node, a Merkle tree of the keys that this node and the other node both store. If
+//! two nodes' trees are equal, so are their records for those keys.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -30,8 +30,8 @@ impl Trees {
         Ok(Self { topology, me, by_node })
     }
 
-    /// Replaces the version of a key. The trees hold sums, so the order of the calls does not
-    /// matter.
+    /// Replaces the `old` version of a key with the `new` one in the trees that cover the key. The
+    /// trees hold sums of hashes, so the order of the calls does not matter.
     pub(super) fn update(&mut self, key: &[u8], old: Option<&[u8]>, new: Option<&[u8]>) {
         let owners = self.topology.owners(key);
         if !owners.contains(&self.me) {

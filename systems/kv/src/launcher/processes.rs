@@ -20,7 +20,7 @@ use crate::topology::NodeId;
 /// The file with the addresses of the nodes.
 const LIST: &str = "cluster.json";
 
-/// The offset from a node's port for Redis clients to its port for other nodes.
+/// A node listens for other nodes on its port for Redis clients plus this offset.
 const PEER_PORTS: u16 = 100;
 
 const RECOVERY_WAIT: Duration = Duration::from_secs(10);
@@ -34,7 +34,8 @@ pub(super) struct Processes {
     children: Mutex<Vec<(NodeId, Child)>>,
 }
 
-/// An action that a button on the page requests. Nodes are identified by their index.
+/// An action that the user requests with a button on the cluster's web page. Nodes are identified
+/// by their index.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum Action {
@@ -51,7 +52,8 @@ pub(super) enum Action {
 }
 
 impl Processes {
-    /// Starts the nodes of an earlier run, or those of a new cluster.
+    /// Restarts the nodes of an earlier run if the data directory lists any, and otherwise starts a
+    /// new cluster.
     pub(super) async fn start(options: Options) -> Result<Self, Error> {
         std::fs::create_dir_all(&options.data)?;
         let list = std::fs::read(options.data.join(LIST));
@@ -69,14 +71,14 @@ impl Processes {
         this.save()?;
 
         // Wait for the nodes to recover, so that the user's first command succeeds. If a node takes
-        // too long, continue anyway, because the page shows why.
+        // too long, continue anyway, because the web page shows that the node is still recovering.
         let recovered = join_all(nodes.iter().map(|node| this.wait_for_recovery(node)));
         let _ = timeout(RECOVERY_WAIT, recovered).await;
         Ok(this)
     }
 
-    /// Stops the nodes by closing their standard input, which `Child::wait` does. Nodes that still
-    /// run after 20 seconds are killed.
+    /// Stops the nodes. A node exits when its standard input is closed, and `Child::wait` closes
+    /// it. Nodes that are still running after 20 seconds are killed.
     pub(super) async fn stop(&self) {
         let mut children = std::mem::take(&mut *self.children.lock());
         let stopped = join_all(children.iter_mut().map(|(_, child)| child.wait()));

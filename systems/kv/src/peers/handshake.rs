@@ -34,7 +34,8 @@ type Hello = Option<(ClusterId, NodeId)>;
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Greeting {
     pub(crate) node: NodeId,
-    /// `None` while the node waits for the other `--members`.
+    /// The node's cluster, or `None` while the node is still waiting for the other nodes listed in
+    /// `--members`.
     pub(crate) cluster: Option<Cluster>,
     pub(crate) members: Members,
     /// The sender's current time, corrected by the other nodes' clocks, in milliseconds since 1970.
@@ -58,8 +59,8 @@ impl Greeting {
     }
 }
 
-/// The reason why the node at an address is not the expected one. The messages are written to
-/// follow the address in a sentence.
+/// The reason why the node at an address is not the expected one. Each message is meant to follow
+/// the address, as in "10.0.0.1:7000 has no cluster yet".
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub(crate) enum Mismatch {
     #[error("has no cluster yet")]
@@ -81,8 +82,9 @@ pub(super) async fn connect(address: &str, hello: Hello) -> io::Result<(TcpStrea
     let handshake = async {
         let mut stream = TcpStream::connect(address).await?;
         stream.set_nodelay(true)?;
-        // With a linger time of zero, closing the connection discards unsent bytes. Otherwise, they
-        // would compete with their own retry for a slow link.
+        // With a linger time of zero, closing the connection discards unsent bytes. Otherwise, the
+        // kernel would keep sending an abandoned request, which on a slow link takes bandwidth from
+        // the retry.
         socket2::SockRef::from(&stream).set_linger(Some(Duration::ZERO))?;
         write(&mut stream, &hello).await?;
 
@@ -92,7 +94,8 @@ pub(super) async fn connect(address: &str, hello: Hello) -> io::Result<(TcpStrea
     timeout(TIMEOUT, handshake).await?
 }
 
-/// Greets a caller, and returns whether the caller wants this node in this cluster.
+/// Sends the greeting to a caller. Returns whether the caller has asked for this node's name and
+/// cluster id.
 pub(super) async fn accept(stream: &mut TcpStream, greeting: &Greeting) -> io::Result<bool> {
     let handshake = async {
         // Send the greeting before reading, so that a caller with another protocol version can

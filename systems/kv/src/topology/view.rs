@@ -59,8 +59,8 @@ pub(crate) struct View {
 impl View {
     /// Creates a view with the latest state of each node.
     fn from_members(mut members: Vec<Member>) -> Self {
-        // Sort and deduplicate instead of inserting the members one by one. That would take
-        // quadratic time, and the list comes from other nodes, so it can be long.
+        // Sort and deduplicate, because inserting the members one by one would take quadratic time.
+        // The list comes from other nodes, so it can be long.
         members.sort_by(|one, other| {
             let latest_first = (other.incarnation, other.state).cmp(&(one.incarnation, one.state));
             one.node.cmp(&other.node).then(latest_first)
@@ -100,8 +100,8 @@ impl View {
 
     /// Returns a hash of all members and their states, which is the same on every platform.
     ///
-    /// Versions have no order, because each of two views can know about a change that the other
-    /// lacks.
+    /// You can compare versions only for equality. Neither of two views has to be the newer one,
+    /// because each can know about a change that the other lacks.
     pub(crate) fn version(&self) -> u64 {
         let mut hasher = SipHasher13::new();
         for Member { node, incarnation, state } in &self.members {
@@ -153,7 +153,7 @@ mod tests {
     /// Nodes that run different releases or platforms must compute the same version, and read each
     /// other's views.
     #[test]
-    fn the_version_and_the_encodings_never_change() {
+    fn a_views_version_hash_and_serialized_forms_are_stable() {
         let view = view(&[("a", 1, Up), ("b", 2, Leaving)]);
         let hashed = b"a\xFF\x01\x01\0\0\0\0\0\0\0b\xFF\x02\x02\0\0\0\0\0\0\0";
         assert_eq!(view.version(), SipHasher13::new().hash(hashed));
@@ -164,14 +164,14 @@ mod tests {
     }
 
     #[test]
-    fn members_are_read_in_any_order_and_keep_their_latest_state() {
+    fn deserializing_sorts_the_members_and_keeps_the_latest_state_of_each() {
         let members = vec![("b", 1_u64, Up), ("a", 3, Up), ("b", 5, Up), ("a", 2, Gone)];
         let read: View = postcard::from_bytes(&postcard::to_allocvec(&members).unwrap()).unwrap();
         assert_eq!(read, view(&[("a", 3, Up), ("b", 5, Up)]));
     }
 
     #[test]
-    fn the_later_state_wins_in_any_order() {
+    fn merging_views_keeps_a_members_later_state_in_either_order() {
         let life = [(1, Joining), (1, Up), (1, Leaving), (1, Gone), (2, Joining)];
         let life = life.map(|(incarnation, state)| ("a", incarnation, state));
 

@@ -1,6 +1,6 @@
-//! Clients read and write while the lab causes one random fault after another. Each kind of fault
-//! occurs once, or faults continue for 10 minutes with `VOUSSOIR_LONG=1`. Set `VOUSSOIR_SEED` to
-//! get a different sequence.
+//! Clients read and write while the test causes one random fault after another. By default, each
+//! kind of fault occurs once. With `VOUSSOIR_LONG=1`, faults continue for 10 minutes. Set
+//! `VOUSSOIR_SEED` to get a different sequence.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -27,12 +27,12 @@ const RECOVERY: Duration = Duration::from_secs(5);
 /// between nodes.
 const CALM: Duration = Duration::from_millis(2_500);
 
-/// The time within which a node notices that its idle disk hangs.
+/// How long it can take a node to notice that its disk hangs, if no client is writing to the node.
 const HUNG: Duration = Duration::from_secs(7);
 
 const CLIENTS: u64 = 8;
 
-/// The number of keys that all clients use.
+/// The number of keys that the clients share.
 const SHARED: u8 = 12;
 
 #[derive(Clone, Copy, Debug)]
@@ -79,7 +79,7 @@ struct Log {
 }
 
 impl Log {
-    /// Reads a key, or writes it if `write` is set, and records the call. Returns whether it
+    /// Reads a key, or writes it if `write` is set, and records the call. Returns whether the call
     /// succeeded.
     async fn perform(
         &self,
@@ -99,9 +99,9 @@ impl Log {
 
         if let Err(error) = &reply {
             self.fail(format!("{command}: {error}"));
-            // Leave failed reads out of the history. Also leave out `UNAVAILABLE` writes, which
-            // promise that nothing has changed, so that the check fails if anyone reads their
-            // value.
+            // Leave failed reads out of the history. Also leave out writes that failed with
+            // `UNAVAILABLE`. That error guarantees that nothing has changed, so the linearizability
+            // check must fail if anyone reads the value of such a write.
             if write.is_none() || error.code() == Some("UNAVAILABLE") {
                 return false;
             }
@@ -177,8 +177,8 @@ async fn cause(fault: Fault, lab: &mut Lab, log: &Log, random: &mut SmallRng, ne
         }
         Fault::HungDisk => {
             some.iter().copied().for_each(disk::hang);
-            // Usually, wait until the hang is noticed, and then restart another node. The long run
-            // sometimes skips this, to check that an unnoticed hang is safe, too.
+            // Usually, wait until the nodes notice the hang, and then restart another node. With
+            // `VOUSSOIR_LONG`, sometimes skip this, to check that an unnoticed hang is safe, too.
             if !is_long() || random.random_bool(0.7) {
                 sleep(HUNG).await;
                 lab.kill(others[0]);
@@ -187,8 +187,8 @@ async fn cause(fault: Fault, lab: &mut Lab, log: &Log, random: &mut SmallRng, ne
             }
         }
         Fault::FullDisk => {
-            // Choose how full the disks get. They accept no writes at all, only deletions, or
-            // deletions and repairs.
+            // Choose how much space is left. With 512 KiB, the disks accept no writes at all. With
+            // 4 MiB, they accept only deletions, and with 12 MiB, also repairs.
             let left = *[512 << 10, 4 << 20, 12 << 20].choose(random).unwrap();
             for node in some {
                 disk::fill(*node, left);
@@ -236,8 +236,9 @@ async fn cause(fault: Fault, lab: &mut Lab, log: &Log, random: &mut SmallRng, ne
     *log.nodes.lock() = lab.running();
 }
 
-/// Writes to the shared keys in the other cluster. Our clients never write this value, so if it
-/// leaks into our cluster and is read, the linearizability check fails.
+/// Sets the shared keys to `u64::MAX` in `stranger`, a separate cluster that has taken over the
+/// address of one of our nodes. Our clients never write that value, so if it leaks into our cluster
+/// and is read, the linearizability check fails.
 async fn overwrite_shared_keys(stranger: &Stranger) {
     let mut client = stranger.client().await;
     for index in 0..SHARED {
@@ -269,8 +270,8 @@ async fn histories_are_linearizable_and_commands_succeed_soon_after_each_repair(
         cause(faults[next], &mut lab, &log, &mut random, 10 + count as u8).await;
         count += 1;
 
-        // Checking availability takes a long wait, so the short run does it only after its last
-        // fault.
+        // Checking availability takes a long wait. So unless `VOUSSOIR_LONG` is set, check it only
+        // after the last fault.
         let repaired = log.began.elapsed();
         let checks_availability = is_long() || count == faults.len();
         sleep(if checks_availability { RECOVERY + CALM } else { Duration::from_millis(500) }).await;

@@ -38,7 +38,7 @@ async fn redis_cli_and_redis_benchmark_work() {
 }
 
 #[tokio::test]
-async fn the_page_kills_a_node_and_starts_it_again() {
+async fn the_web_page_can_kill_and_restart_a_node() {
     let cluster = Cluster::start().await;
     run(&mut cluster.connect(0).await.unwrap(), "SET greeting hello").await.unwrap();
     // Set `PICTURES` to a directory to get screenshots of the page.
@@ -47,7 +47,7 @@ async fn the_page_kills_a_node_and_starts_it_again() {
 }
 
 #[tokio::test]
-async fn actions_reject_requests_with_a_foreign_host_or_origin() {
+async fn the_actions_endpoint_rejects_requests_with_a_foreign_host_or_origin() {
     let cluster = Cluster::start_with(&["--nodes", "3"]).await;
     for (name, value) in [("host", "evil.example.com"), ("origin", "http://evil.example.com")] {
         let request = reqwest::Client::new().post(cluster.program.url("/actions")).json("join");

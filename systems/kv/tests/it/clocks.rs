@@ -7,7 +7,7 @@ use crate::cluster::{run, text};
 use crate::lab::{Lab, client, disk, each_key, expect_keys};
 
 #[tokio::test]
-async fn a_node_with_a_wrong_clock_reports_it_and_no_command_fails() {
+async fn a_node_reports_that_its_clock_is_wrong_and_no_command_fails() {
     let Some(mut lab) = Lab::start(5, &[]).await else { return };
     for offset in ["+365d", "-2", "+0"] {
         lab.set_clock(1, offset);
@@ -37,8 +37,8 @@ async fn future_dated_records_do_not_spread_or_block_recovery_and_can_be_repaire
     each_key(1, "SET @ fine").await;
     let mut client = client(1).await;
 
-    // Move all clocks together, so that no node can detect the error. The first round then stores a
-    // record that is an hour in the future.
+    // Move all clocks together, so that no node can detect that they are wrong. The iteration with
+    // `+1h` thus stores a record that is dated an hour in the future.
     for offset in ["+1h", "+0"] {
         (1..=3).for_each(|node| lab.set_clock(node, offset));
         eventually("all agree", async || lab.metric(&[1, 2, 3], "kv_wrong_clock").await == 0).await;

@@ -1,4 +1,5 @@
-//! A local cluster for tests, which is controlled through the same HTTP routes as the page uses.
+//! A local cluster for tests. It is controlled through the HTTP routes that the `kv` program's web
+//! page uses to show nodes and inject faults.
 
 use std::sync::atomic::{AtomicU16, Ordering};
 use std::time::Duration;
@@ -35,13 +36,14 @@ impl Cluster {
         cluster
     }
 
-    /// Sends the request behind one of the page's buttons, and asserts that it succeeds.
+    /// Posts an action such as `{"kill": 0}`, as a button on the cluster's web page does, and
+    /// asserts that it succeeds.
     pub(crate) async fn act(&self, action: Json) {
         assert_eq!(self.try_to(&action).await, "", "{action}");
     }
 
-    /// Sends the request behind one of the page's buttons. Returns the error message, which is
-    /// empty on success.
+    /// Posts an action such as `{"kill": 0}`, as a button on the cluster's web page does. Returns
+    /// the error message, which is empty on success.
     pub(crate) async fn try_to(&self, action: &Json) -> String {
         let response = self.http.post(self.program.url("/actions")).json(action).send().await;
         response.unwrap().text().await.unwrap()
@@ -67,7 +69,7 @@ impl Cluster {
         serde_json::from_str(sample.trim()).unwrap()
     }
 
-    /// Returns what the page says about each node.
+    /// Returns each node's status, as the cluster's web page shows it.
     pub(crate) async fn nodes(&self) -> Vec<Json> {
         self.news().await["nodes"].as_array().unwrap().clone()
     }
@@ -128,7 +130,7 @@ impl Cluster {
         connect(&self.address(node).await).await
     }
 
-    /// Returns the address of a node for Redis clients.
+    /// Returns the address at which a node accepts Redis clients.
     pub(crate) async fn address(&self, node: usize) -> String {
         self.nodes().await[node]["clients"].as_str().unwrap().to_owned()
     }
@@ -169,7 +171,7 @@ pub(crate) async fn run(
     request.query_async(connection).await
 }
 
-/// Runs a command that returns a value or nothing.
+/// Runs a command, and returns its reply as a string, or `None` if the reply is nil.
 pub(crate) async fn text(connection: &mut MultiplexedConnection, command: &str) -> Option<String> {
     redis::from_redis_value(run(connection, command).await.unwrap()).unwrap()
 }

@@ -60,7 +60,8 @@ async fn a_scan_returns_every_key_once() {
     pipe.cmd("SET").arg("other").arg(1);
     let _: Vec<String> = pipe.query_async(&mut client).await.unwrap();
 
-    // Add a key whose six large siblings make its record larger than a whole page of records.
+    // Add a key with six siblings of 1 MiB each, so that its record alone exceeds the size of a
+    // page of records (`PAGE_BYTES`).
     let (token, _) = siblings(&mut client, "key:large").await;
     for value in ["a", "b", "c", "d", "e", "f"] {
         let value = value.repeat(1 << 20);

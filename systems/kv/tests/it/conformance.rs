@@ -11,8 +11,8 @@ use testing::ensure;
 /// The memory for the storage engine's block cache, and for the memtables that wait to be flushed.
 const CACHES: u64 = (32 + 5 * 16) << 20;
 
-/// The storage quota, which is unlimited because the store has no accounts. A client can write
-/// until only the disk's reserve is free.
+/// The storage quota, which is unlimited because the store has no accounts. A client can keep
+/// writing until the free disk space falls to the reserved minimum.
 const NO_QUOTA: u64 = u64::MAX;
 
 const READS: &[&str] = &[

@@ -23,7 +23,7 @@ async fn abandon(at: u8, nodes: &[u8]) -> Result<String, String> {
 }
 
 #[tokio::test]
-async fn a_forced_removal_waits_until_the_last_surviving_replica_is_copied() {
+async fn a_forced_node_removal_waits_until_the_last_surviving_replica_is_copied() {
     let Some(mut lab) = Lab::start(3, &[]).await else { return };
     each_key(1, "CONSISTENCY ALL SET @ value").await;
     lab.kill(2);
@@ -55,7 +55,7 @@ async fn a_forced_removal_waits_until_the_last_surviving_replica_is_copied() {
 }
 
 #[tokio::test]
-async fn a_forced_removal_reports_the_lost_keys_and_keeps_the_rest() {
+async fn a_forced_node_removal_reports_the_lost_keys_and_keeps_the_rest() {
     let Some(mut lab) = Lab::start(6, &[]).await else { return };
     let key_count = async |node| {
         each_key(node, "EXISTS @").await.iter().filter(|it| **it == Value::Int(1)).count()
@@ -84,8 +84,8 @@ async fn a_forced_removal_reports_the_lost_keys_and_keeps_the_rest() {
 #[tokio::test]
 async fn a_restore_is_refused_if_it_could_lose_keys_or_bring_deleted_keys_back() {
     let Some(mut lab) = Lab::start(4, &[]).await else { return };
-    // Store more than one page of records. Write them one at a time, so that each write has the
-    // client's whole timeout to itself.
+    // Store so much data that the records do not fit into one page. Write them one at a time, so
+    // that the client's timeout applies to each write separately.
     let value = "x".repeat(20_000);
     let mut writer = client(1).await;
     for index in 0..KEYS {
@@ -146,9 +146,9 @@ async fn the_backup_of_a_node_that_missed_a_join_brings_no_deleted_key_back() {
     each_key(1, "DEL @").await;
     sleep(GRACE).await;
 
-    // This backup is recent, but it contains deleted values that the partitioned node is about to
-    // hand over. Only that node's reply to the sweep keeps the other nodes from removing the
-    // tombstones too early.
+    // This backup is recent, but node 3 was partitioned and still holds the deleted values, which
+    // it is about to hand over. The other nodes still have the tombstones only because their
+    // garbage collection (`sweep`) depends on node 3's reply.
     assert!(back_up(3, "/run/new").await.unwrap_err().contains("has missed a membership change"));
     back_up(3, "/run/new --force").await.unwrap();
     heal();
@@ -162,8 +162,8 @@ async fn the_backup_of_a_node_that_missed_a_join_brings_no_deleted_key_back() {
 
     disk::replace(3, "/run/new");
     lab.join(3);
-    // Accept both outcomes, because on a slow machine, this backup has also become older than the
-    // grace period by now.
+    // Node 3 may either start or refuse to start. Accept both, because on a slow machine,
+    // `/run/new` is by now also older than the grace period.
     eventually("it runs or is refused", async || {
         lab.log(3).matches("could come back").count() == 2
             || (lab.health(3).await.is_ok() && lab.metric(&lab.running(), "kv_copies").await == 0)

@@ -10,7 +10,7 @@ async fn until_unhealthy(lab: &Lab, node: u8, problem: &str) {
 }
 
 #[tokio::test]
-async fn a_node_with_a_hung_disk_counts_as_down_and_blocks_no_recovery() {
+async fn a_node_with_a_hung_disk_counts_as_down_and_does_not_block_a_peers_restart() {
     let Some(mut lab) = Lab::start(4, &[]).await else { return };
     each_key(1, "SET @ value").await;
 
@@ -26,8 +26,8 @@ async fn a_node_with_a_hung_disk_counts_as_down_and_blocks_no_recovery() {
     lab.until_ready(&[1, 2, 3]).await;
     expect_keys(2, Some("during")).await;
 
-    // A node with a wiped disk must wait for node 4, whose hung disk could hold the only other copy
-    // of a lost write.
+    // Node 3, whose disk is wiped, must wait for node 4 before it recovers. Node 4's hung disk
+    // could hold the only remaining copy of a write that node 3 has lost.
     lab.kill(3);
     disk::wipe(3);
     lab.join(3);

@@ -204,7 +204,7 @@ async fn both_sides_of_a_partition_accept_writes_and_merge_them_without_loss() {
 }
 
 #[tokio::test]
-async fn a_cluster_under_load_stops_immediately_and_keeps_its_data() {
+async fn a_cluster_under_load_stops_on_sigterm_and_keeps_its_data() {
     let mut cluster = Cluster::start().await;
     let load = Load::start(&cluster).await;
     tokio::time::sleep(Duration::from_secs(1)).await;
@@ -226,10 +226,10 @@ async fn a_cluster_under_load_stops_immediately_and_keeps_its_data() {
     load.check(&cluster).await;
 }
 
-/// A node cannot tell whether it was shut down gracefully or restored from a copy, so it must never
-/// reuse its old actor id.
+/// At startup, a node cannot tell whether its directory is from a graceful shutdown or is an older
+/// copy that was restored. It must therefore never reuse its old actor id.
 #[tokio::test]
-async fn a_node_writes_as_a_new_actor_after_a_graceful_shutdown() {
+async fn a_node_uses_a_new_actor_id_even_after_a_graceful_shutdown() {
     let mut cluster = Cluster::start().await;
     run(&mut cluster.connect(0).await.unwrap(), "SET key before").await.unwrap();
     let nodes = join_all((0..5).map(|node| cluster.address(node))).await;

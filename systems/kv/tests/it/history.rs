@@ -27,13 +27,14 @@ struct State {
     deletions: usize,
 }
 
-/// Checks a history by tracking all possible states over time. The error is the first call that is
-/// consistent with none of them.
+/// Checks that a history is linearizable, by tracking all states that the key could have over time.
+/// Returns the first call that fits none of those states as the error.
 pub(crate) fn check(calls: &[Call]) -> Result<(), Call> {
     let mut events = Vec::new();
     for (index, call) in calls.iter().enumerate() {
-        // A write that got no reply matters only if somebody read its value. It must then have
-        // taken effect before the first such read ended, so use that as its end.
+        // A write that got no reply matters only if somebody read its value. The write must then
+        // have taken effect before the first such read ended, so treat that time as the write's
+        // end. Deletions that got no reply are counted separately, in `deletions`.
         let reads =
             calls.iter().filter(|it| !it.writes && it.value == call.value && it.value != NIL);
         let end = call.end.or_else(|| reads.filter_map(|read| read.end).min());
@@ -94,7 +95,7 @@ fn finish(
 }
 
 #[test]
-fn the_check_agrees_with_stateright_on_short_histories() {
+fn our_linearizability_checker_agrees_with_the_stateright_crate_on_short_histories() {
     use rand::{RngExt, SeedableRng};
     use stateright::semantics::register::{Register, RegisterOp, RegisterRet};
     use stateright::semantics::{ConsistencyTester, LinearizabilityTester};

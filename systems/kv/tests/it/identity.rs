@@ -30,8 +30,8 @@ async fn another_cluster_at_a_dead_nodes_address_is_not_treated_as_a_member() {
     }
     expect_keys(1, Some("ours")).await;
 
-    // When the addresses lead to two clusters, a joining node must not guess, and an admin command
-    // must honor `--cluster`.
+    // Pass addresses that belong to two different clusters. A joining node must not guess which one
+    // is meant, and an admin command must use the one that `--cluster` names.
     let id = lab.status(1).await["cluster"].as_str().unwrap().to_owned();
     let join = format!(
         "--node {} --resp 0.0.0.0:7600 --join {},{}",
@@ -68,7 +68,8 @@ async fn a_new_cluster_is_founded_only_if_all_members_are_empty() {
     assert!(lab.health(1).await.unwrap_err().contains(&peer_address(3)));
     assert!(try_each_key(1, "CONSISTENCY ONE SET @ lost").await.iter().all(Result::is_err));
 
-    // A node whose `--members` only overlap with the cluster's founders must not enter the cluster.
+    // Node 4 must not enter the cluster, because its `--members` (2, 3, 4) differ from the nodes
+    // that founded it (1, 2, 3).
     lab.join(3);
     lab.spawn(4, "--members", &[2, 3, 4]);
     lab.until_ready(&[1, 2, 3]).await;
@@ -76,7 +77,8 @@ async fn a_new_cluster_is_founded_only_if_all_members_are_empty() {
     eventually("it says why", async || lab.log(4).contains("it belongs to the cluster")).await;
     assert!(lab.status(4).await["cluster"].is_null());
 
-    // After all disks are wiped, the same addresses found a new cluster with a different id.
+    // After all disks are wiped, nodes at the same addresses create a new cluster with a different
+    // id.
     for node in 1..=3 {
         lab.kill(node);
         disk::wipe(node);
@@ -96,8 +98,8 @@ async fn a_member_that_lost_its_disk_is_not_mistaken_for_a_new_node() {
     lab.kill(4);
     disk::wipe(4);
 
-    // Keep node 3 cut off from nodes 1 and 2, so that it has still never heard of node 4 when that
-    // node asks to join.
+    // Keep node 3 cut off from nodes 1 and 2, so that node 3 still knows nothing about node 4 when
+    // node 4 asks to join.
     let rule = format!("ip rule add priority 8 from {} to", ip(3));
     shell(&format!("{rule} {} blackhole; {rule} {} blackhole", ip(1), ip(2)));
     heal();

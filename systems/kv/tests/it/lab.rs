@@ -182,8 +182,8 @@ impl Lab {
         }
     }
 
-    /// Waits until `node` reports that it is waiting for exactly the nodes in `others`, and not
-    /// merely because it is copying keys from them.
+    /// Waits until `node` reports that it is waiting for exactly the nodes in `others`. A wait
+    /// whose reason is that `node` is still copying keys does not count.
     pub(crate) async fn until_waiting_for(&self, node: u8, others: &[u8]) {
         eventually(&format!("node {node} waits for {others:?}"), async || {
             let status = self.status(node).await;
@@ -276,7 +276,7 @@ pub(crate) async fn output(command: Command) -> Result<String, String> {
     if output.status.success() { Ok(text(output.stdout)) } else { Err(text(output.stderr)) }
 }
 
-/// Asks the node `at` to remove a member, and waits until it has left.
+/// Asks the node `at` to remove `member` from the cluster, and waits until `member` has left.
 pub(crate) async fn remove(at: u8, member: u8) -> Result<String, String> {
     kv(&format!("--node {} --remove {}", peer_address(at), peer_address(member))).await
 }

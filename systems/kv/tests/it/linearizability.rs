@@ -11,7 +11,7 @@ use stateright::semantics::{ConsistencyTester, LinearizabilityTester};
 
 use crate::cluster::{Cluster, connect, run};
 
-/// The operations on one key. The number 0 means that the key does not exist.
+/// The recorded operations on one key. A value of 0 means that the key does not exist.
 type History = LinearizabilityTester<u64, Register<u64>>;
 
 static CLIENTS: AtomicU64 = AtomicU64::new(0);

@@ -8,8 +8,8 @@ use testing::{eventually, is_long, until};
 
 use crate::cluster::{Cluster, connect, run, text};
 
-/// Returns the number of keys. The long run uses so many that writes would time out if they had to
-/// wait while a node builds its Merkle trees.
+/// Returns the number of keys to test with. With `VOUSSOIR_LONG`, there are so many that writes
+/// would time out if they had to wait while a node builds its Merkle trees.
 fn key_count() -> usize {
     if is_long() { 250_000 } else { 2_000 }
 }

@@ -145,7 +145,8 @@ async fn deleted_keys_stay_deleted_after_a_partition_that_outlasts_the_grace_per
     let (token, _) = siblings(&mut client(1).await, "never-written").await;
     let unknown = Value::Array(vec![Value::BulkString(token.into())]);
     eventually("the tombstones are removed", async || {
-        // Pause between reads, because a read during the removal would copy a tombstone back.
+        // Pause between reads. A read while the replicas are removing a tombstone would copy the
+        // tombstone back to those that have already removed it.
         sleep(Duration::from_millis(700)).await;
         each_key(1, "VGET @").await.iter().all(|reply| *reply == unknown)
     })

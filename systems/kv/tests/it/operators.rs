@@ -47,8 +47,8 @@ async fn nodes_that_leave_concurrently_wait_until_enough_others_remain() {
     let Some(mut lab) = Lab::start(4, &[]).await else { return };
     each_key(1, "SET @ value").await;
 
-    // Start one removal on each side of a partition, so that neither side knows of the other's.
-    // Together, they would leave only two nodes.
+    // Start removing one node on each side of a partition, so that neither side knows about the
+    // other removal. Together, the two removals would leave only two nodes.
     cut(&[1, 3], &[2, 4]);
     let leaving = [tokio::spawn(remove(1, 3)), tokio::spawn(remove(2, 4))];
     let count = async |node| lab.status(node).await["view"].to_string().matches("leaving").count();
@@ -98,7 +98,7 @@ async fn a_node_restarted_from_a_backup_or_empty_disk_never_causes_a_stale_read(
 }
 
 #[tokio::test]
-async fn a_node_that_joins_while_a_disk_is_replaced_gets_its_keys() {
+async fn a_node_that_joins_while_another_nodes_disk_is_replaced_gets_its_share_of_keys() {
     let Some(mut lab) = Lab::start(3, &[]).await else { return };
     lab.kill(2);
     each_key(1, "SET @ value").await;
@@ -106,7 +106,8 @@ async fn a_node_that_joins_while_a_disk_is_replaced_gets_its_keys() {
     lab.kill(3);
     disk::wipe(1);
 
-    // Only node 3 has the writes now, and only node 1 can copy them from there.
+    // Only node 3 has the writes now. Cut it off from nodes 2 and 4, so that only node 1 can copy
+    // them.
     cut(&[3], &[2, 4]);
     lab.spawn(1, "--members", &[1, 2, 3]);
     lab.join(2);
@@ -114,7 +115,7 @@ async fn a_node_that_joins_while_a_disk_is_replaced_gets_its_keys() {
     lab.until_ready(&[2]).await;
     lab.until_down(&[1, 2, 4], &[3]).await;
 
-    // Give node 4 time to run anti-entropy with node 1 while that node is still empty.
+    // Give node 4 time to run anti-entropy with node 1 while node 1 is still empty.
     tokio::time::sleep(Duration::from_secs(4)).await;
     lab.join(3);
     lab.until_ready(&[4]).await;
@@ -125,9 +126,9 @@ async fn a_node_that_joins_while_a_disk_is_replaced_gets_its_keys() {
 }
 
 #[tokio::test]
-async fn backups_of_busy_nodes_restore_a_whole_cluster_at_its_addresses() {
+async fn backups_of_busy_nodes_can_restore_a_whole_cluster_at_the_same_addresses() {
     let Some(mut lab) = Lab::start(3, &[]).await else { return };
-    // Use values that are large enough to fill more than one page of records.
+    // Use large values, so that the backup has to transfer the records in more than one message.
     let value = "x".repeat(20_000);
     each_key(1, &format!("SET @ {value}")).await;
     for node in 1..=3 {

@@ -57,7 +57,7 @@ async fn commands_and_patterns_give_the_same_answers_as_redis() {
 }
 
 #[tokio::test]
-async fn transactions_other_databases_and_passwords_are_refused_and_change_nothing() {
+async fn multi_select_and_auth_commands_are_refused_and_change_nothing() {
     let cluster = Cluster::start().await;
     let mut client = cluster.connect(0).await.unwrap();
     for end in ["EXEC", "DISCARD"] {
@@ -116,8 +116,9 @@ async fn clients_that_do_not_read_are_disconnected_without_blocking_others() {
         assert_eq!(stream.read_u8().await.unwrap(), b'$');
     }
 
-    // Check that the first batch of 16 reads has finished on each of the 20 connections. An
-    // unfinished command would hold one of the permits that all clients share.
+    // The node runs a connection's reads in batches of 16. Check that the first batch has finished
+    // on each of the 20 connections, because an unfinished command would hold one of the permits
+    // that all clients share.
     let info = text(&mut client, "INFO").await.unwrap();
     let (_, count) = info.split_once("total_commands_processed:").unwrap();
     assert!(count.lines().next().unwrap().parse::<u32>().unwrap() > 20 * 16, "{info}");

@@ -61,7 +61,7 @@ async fn follow(lab: &mut Lab, block: &str, id: &str) {
 }
 
 #[tokio::test]
-async fn the_runbook_works_and_loses_only_the_writes_that_it_warns_about() {
+async fn the_readmes_runbook_works_and_loses_only_the_writes_that_the_readme_warns_about() {
     let Some(mut lab) = Lab::start(0, &[]).await else { return };
     let mut hosts = "127.0.0.1 localhost\n".to_owned();
     for node in 1..=9 {

@@ -26,8 +26,8 @@ impl Command {
     pub(super) fn last_reply(&self) -> Option<Reply> {
         match &*self.name {
             "QUIT" => Some(Reply::OK),
-            // Close the connection after `MULTI`. The client considers the whole transaction
-            // failed, so the commands that follow must not run and use up its limits.
+            // Close the connection after `MULTI`. The client treats the whole transaction as
+            // failed, so the commands that follow must not run and use up rate limit tokens.
             "MULTI" => {
                 Some(error("MULTI is not supported: expected a pipeline without a transaction"))
             }

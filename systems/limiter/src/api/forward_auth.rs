@@ -19,9 +19,10 @@ pub(super) async fn check(
     ConnectInfo(peer): ConnectInfo<SocketAddr>,
     question: Request,
 ) -> Result<(StatusCode, HeaderMap), Problem> {
-    // nginx turns every rejection other than 401 and 403 into 500, so it passes `?deny=403` to get
-    // its denials as 403. In that mode, reject an untrusted proxy with a different status, so that
-    // the misconfiguration shows up as a 500 instead of looking like a rate limit.
+    // nginx turns every rejection other than 401 and 403 into 500, so its configuration adds
+    // `?deny=403` to get rate limit denials as 403. In that mode, reject an untrusted proxy with
+    // 421 instead of 403. The misconfiguration then shows up as a 500, and does not look like a
+    // rate limit.
     let denies_with_403 = question.uri().query() == Some("deny=403");
     let refusal =
         if denies_with_403 { StatusCode::MISDIRECTED_REQUEST } else { StatusCode::FORBIDDEN };

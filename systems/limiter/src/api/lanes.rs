@@ -14,8 +14,8 @@ use voussoir::time::{ManualClock, Nanos};
 
 const LIMITS: [&str; 5] = ["fixed 5/3s", "log 5/3s", "sliding 5/3s", "5/3s", "leaky 5/3s queue 4"];
 
-/// Responds with each click's delay in each lane, or `null` where the click is denied. All times
-/// are in milliseconds.
+/// Replays the clicks through each algorithm, and responds with each click's delay, or `null` if
+/// the algorithm denies the click. All times are in milliseconds.
 pub(super) async fn judge(JsonBody(clicks): JsonBody<Vec<u32>>) -> Result<Json<Value>, Problem> {
     if clicks.len() > 500 || !clicks.is_sorted() {
         let detail = "Expected the times of at most 500 clicks, in ascending order.";

@@ -26,9 +26,9 @@ use crate::pipeline::{MAX_COMMANDS, Pipeline};
 /// The maximum length of a command, in bytes.
 const MAX_INPUT: usize = 16 << 10;
 
-/// A reply that is waiting to be written, with its command's share of the connection's window (see
-/// `pipeline.rs`). Holding that permit limits how many replies can pile up in the unbounded
-/// channel.
+/// A reply that is waiting to be written, with the permit that its command took from the
+/// connection's `WINDOW` in `pipeline.rs`. Holding that permit limits how many replies can pile up
+/// in the unbounded channel.
 type Outgoing<'a> = (Reply, SemaphorePermit<'a>);
 
 /// An admitted command. `work` is either the command to run, or a reply to send without running
@@ -129,8 +129,8 @@ async fn write_replies(
         }
         writer.write_all_buf(&mut output).await?;
 
-        // Release the window permits only after the replies are written, so that a client that does
-        // not read cannot keep sending commands.
+        // Dropping the replies releases their `WINDOW` permits. Do that only after they are
+        // written, so that a client that does not read cannot keep sending commands.
         batch.clear();
     }
     Ok(())
@@ -144,8 +144,8 @@ struct Input<'a> {
 
 impl Input<'_> {
     /// Waits for the next command. Returns `Err` with a final reply if the connection must close,
-    /// as after `QUIT` or a protocol error. Returns `None` after that, or if the client has
-    /// disconnected.
+    /// as after `QUIT` or a protocol error. Returns `None` once that final reply has been returned,
+    /// or if the client has disconnected.
     async fn next(&mut self) -> Option<Result<Command, Reply>> {
         if self.has_ended {
             return None;

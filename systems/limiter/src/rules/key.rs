@@ -6,7 +6,8 @@ use voussoir::ConfigError;
 
 use super::request::RuleRequest;
 
-/// The part of a request by which a rule counts. Each distinct value has its own limit.
+/// The part of a request that a rule uses as its rate limit key. Each distinct value has its own
+/// limit.
 ///
 /// | Key | One limit for |
 /// |---|---|
@@ -30,7 +31,7 @@ enum KeyPart {
 const EXPECTED: &str = "all, or client, header:NAME, and segment:NAME joined by +";
 
 impl RuleKey {
-    /// Returns whether this key is `all`, which every request has.
+    /// Returns whether this key is `all`, which counts all requests together.
     pub(super) fn is_all(&self) -> bool {
         self.parts.is_empty()
     }
@@ -43,10 +44,11 @@ impl RuleKey {
         })
     }
 
-    /// Returns this key's value for a request, or `None` if a part of it, such as a header, is
-    /// missing from the request.
+    /// Returns this key's value for a request, or `None` if the request lacks something that the
+    /// key needs, such as a header.
     ///
-    /// `segment` looks up a named segment of the path, and returns its normalized (folded) value.
+    /// `segment` looks up a named segment of the path, and returns its normalized value, in which
+    /// `Ada` and `%61da` are the same.
     pub(super) fn text<'p>(
         &self,
         request: &RuleRequest<'_>,
@@ -63,8 +65,9 @@ impl RuleKey {
                     text.extend(segment(name)?.bytes().map(char::from));
                 }
             }
-            // End each part with a separator that no byte is converted to, so that the parts `xy`
-            // and `z` give a different key than `x` and `yz`.
+            // End each part with `char::MAX`, which cannot occur in a part, because parts are
+            // converted from bytes. The parts `xy` and `z` thus give a different key than `x` and
+            // `yz`.
             text.push(char::MAX);
         }
 

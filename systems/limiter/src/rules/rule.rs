@@ -75,8 +75,9 @@ impl Rule {
         self.key.segments().next().is_some()
     }
 
-    /// Returns whether the rule applies to a request, given one reading of its path. If `path` is
-    /// `None`, the path is treated as unknown, so any pattern is a possible match.
+    /// Returns whether the rule applies to a request. `path` is one of the ways in which a server
+    /// might interpret the request's path. If it is `None`, the path is unknown, so any pattern is
+    /// a possible match.
     pub(super) fn compare(
         &self,
         request: &RuleRequest<'_>,
@@ -131,8 +132,8 @@ impl Rule {
         })
     }
 
-    /// Returns whether this rule decides every request that `other` applies to. If so,
-    /// `first_match` never reaches `other` when it comes after this rule.
+    /// Returns whether this rule handles every request that `other` applies to. If so, and this
+    /// rule comes first, `other` is unreachable with `first_match`.
     pub(super) fn covers(&self, other: &Self) -> bool {
         let can_skip = self.missing == MissingKey::Skip && !self.key.is_all();
         let has_method = |method: &String| self.has_method(method);

@@ -16,7 +16,8 @@ pub(super) type RuleAndKey = (usize, String);
 /// The result of matching a request against the rules.
 #[derive(Default)]
 pub(super) struct Matches {
-    /// The distinct pairs of a rule and a key that count the request, in the order of the rules.
+    /// The distinct `(rule, key)` pairs under which the request is counted, in the order of the
+    /// rules.
     pub(super) keys: Vec<RuleAndKey>,
     /// The reason, if any, to refuse the request even if its limits allow it.
     pub(super) refusal: Option<Refusal>,
@@ -110,12 +111,12 @@ enum RuleOrder {
     /// Only the first rule that applies decides.
     #[default]
     FirstMatch,
-    /// All rules decide: each must allow the request.
+    /// Every rule that applies must allow the request.
     AllMatch,
 }
 
 impl RuleSet {
-    /// Creates a set from rules in this order.
+    /// Creates a rule set. `order` says which rules decide if several of them apply to a request.
     ///
     /// Returns an error for the first rule that has an invalid option, has the same name as an
     /// earlier rule, or can never be reached because an earlier rule always decides.
@@ -152,7 +153,8 @@ impl RuleSet {
         self.rules.iter().position(|rule| rule.name() == name)
     }
 
-    /// Returns the rules and keys that count a request.
+    /// Returns the rules that apply to a request, with the keys under which each rule counts the
+    /// request.
     pub(super) fn matches(&self, request: &ForwardedRequest<'_>) -> Matches {
         let mut matches = match self.match_each_reading(request) {
             Some(Matches { refusal: Some(Refusal::PathAmbiguous), .. }) | None => {
@@ -170,8 +172,9 @@ impl RuleSet {
         matches
     }
 
-    /// Matches the rules against every reading of the request's path. Returns `None` if finding the
-    /// readings would exceed the work budget.
+    /// Matches the rules against every reading of the request's path, that is, every way in which a
+    /// server might interpret the path. Returns `None` if finding the readings would exceed the
+    /// work budget.
     fn match_each_reading(&self, request: &ForwardedRequest<'_>) -> Option<Matches> {
         let Some(depth) = self.rules.iter().filter_map(Rule::depth).max() else {
             return Some(self.match_any_path(request));
@@ -180,8 +183,8 @@ impl RuleSet {
         let budget = Budget::default();
         let mut matches = Matches::default();
         for reading in readings_within(&path_of(request.target), &budget)? {
-            // Fold one segment more than the longest pattern has. That is enough to tell whether
-            // the path is longer than all patterns.
+            // Normalize (fold) only the first `depth + 1` segments, one more than the longest
+            // pattern has. That is enough to tell whether the path is longer than all patterns.
             let path = FoldedPath::new(&reading, depth + 1, &budget);
             for request in request.header_readings() {
                 self.add_keys(&request, Some(&path), &mut matches);
@@ -198,7 +201,7 @@ impl RuleSet {
         matches
     }
 
-    /// Adds the rules and keys that count one reading of a request.
+    /// Adds to `matches` the rules and keys that apply to one possible interpretation of a request.
     fn add_keys(
         &self,
         request: &RuleRequest<'_>,
@@ -221,15 +224,16 @@ impl RuleSet {
             }
 
             matches.refusal = matches.refusal.or(added.err());
-            // Without a reading of the path, the request is counted under an empty segment instead
-            // of its real one. Refuse it, because it would otherwise evade the limit for the real
-            // value.
+            // If `path` is `None`, a rule whose key is a path segment counts the request under an
+            // empty segment instead of the real one. Refuse the request, because it would otherwise
+            // evade the limit for the real segment.
             if path.is_none() && rule.has_segment_key() {
                 matches.refusal = Some(Refusal::PathAmbiguous);
             }
 
-            // Stop only after a certain match. If the match is merely possible, a strict server
-            // would route the request elsewhere, so the later rules must count it too.
+            // Stop only if the rule matches for certain. If the rule matches only on some servers,
+            // a stricter server would route the request elsewhere, so the later rules must count
+            // the request too.
             if self.order == RuleOrder::FirstMatch && certainty == Match::Certain {
                 break;
             }

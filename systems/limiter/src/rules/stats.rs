@@ -12,8 +12,8 @@ pub struct RuleStats {
     pub name: String,
     /// Requests that were within the limit of this rule, and that no other rule denied.
     pub allowed: u64,
-    /// Requests that exceeded this rule's limit. For a shadow rule, these requests were only
-    /// counted, and not denied by it.
+    /// Requests that exceeded this rule's limit. A shadow rule counts such requests here, but does
+    /// not deny them.
     pub denied: u64,
 }
 

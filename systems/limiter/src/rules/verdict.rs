@@ -1,4 +1,4 @@
-//! The answer to a proxy's check.
+//! The answer to a proxy that asks whether it may forward a request.
 
 use http::header::{CACHE_CONTROL, WWW_AUTHENTICATE};
 use http::{HeaderMap, HeaderValue, StatusCode};
@@ -23,7 +23,8 @@ pub(super) enum Refusal {
     Invalid,
     /// A rule requires a key that the request lacks.
     KeyMissing,
-    /// Servers could read the path in too many ways to find its key.
+    /// Servers could interpret the path in so many ways that the rate limit key cannot be
+    /// determined.
     PathAmbiguous,
 }
 

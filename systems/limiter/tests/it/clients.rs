@@ -15,7 +15,8 @@ async fn redis_cli_and_redis_benchmark_can_use_the_service() {
     };
 
     let Some(reply) = run("redis-cli", "CL.THROTTLE ada 4 5 60") else { return };
-    // Allowed, a limit of 5, 4 remaining, no retry needed, and 12 s until the one token is back.
+    // The five numbers mean: the call is allowed, the limit is 5, 4 tokens remain, no retry is
+    // needed, and the used token is back in 12 s.
     assert_eq!(reply, "0\n5\n4\n-1\n12\n");
 
     let command = r"*5\r\n$11\r\nCL.THROTTLE\r\n$1\r\nx\r\n$1\r\n0\r\n$1\r\n1\r\n$1\r\n9\r\n";

@@ -27,8 +27,9 @@ const COMMANDS: [&str; 9] = [
 
 #[test]
 fn passes_the_suite() {
-    // Detect Redis faults by the fallback counter instead of `redis_available`. A lost connection
-    // that is replaced immediately does not count as an outage, so that gauge would not show it.
+    // Detect Redis faults by the fallback counter instead of the `redis_available` gauge. A lost
+    // connection that is replaced immediately does not count as an outage, so the gauge would not
+    // change.
     conformance::check(&Limiter { redis_metric: "redis_fallback_decisions_total" });
 }
 
@@ -68,8 +69,8 @@ impl System for Limiter {
         Ok(())
     }
 
-    /// Sends a check as a proxy would. Then uses up a limit on one node, and verifies that the next
-    /// node denies the same key.
+    /// Sends an HTTP rate limit check, as a proxy would. Then uses up a limit on one node, and
+    /// verifies that the next node denies the same key.
     async fn probe(&self, client: &Client) -> Result {
         static NEXT: AtomicU64 = AtomicU64::new(0);
         client.ok(question("POST", "/orders")).await?;

@@ -73,15 +73,16 @@ async fn counts_in_redis_survive_when_a_node_is_killed() {
 /// This test uses a generous timeout of 2 s. The `scale` benchmark measures the delays with the
 /// default of 50 ms, which needs a quiet machine.
 #[tokio::test(flavor = "multi_thread")]
-async fn in_a_redis_outage_a_request_waits_one_timeout_and_follows_when_down() {
+async fn in_a_redis_outage_the_when_down_option_decides_after_at_most_one_timeout() {
     const TIMEOUT: Duration = Duration::from_secs(2);
     let faults: &[_] = if is_long() { &["-KILL", "-STOP", "slow"] } else { &["-STOP"] };
     for &fault in faults {
         let Some(redis) = Server::redis().await else { return };
         let address = redis.slowed(2 * TIMEOUT * u32::from(fault == "slow")).await;
 
-        // Start the nodes one after another. Starting a node blocks this task, so if the starts
-        // were interleaved, a node that is already running could close our idle connection to it.
+        // Start the nodes one after another, because starting a node blocks this task. If the
+        // starts were interleaved, our connection to an already running node could sit idle for so
+        // long that the node closes it.
         let mut cases = Vec::new();
         for (choice, expected) in [("allow", 30), ("deny", 0), ("local:2", 10), ("local:1", 20)] {
             let options =

@@ -8,7 +8,8 @@ use testing::{Data, FakeClock, Program, until};
 pub(crate) const PROGRAM: &str = env!("CARGO_BIN_EXE_limiter");
 pub(crate) const EXAMPLE_RULES: &str = include_str!("../../rules.toml");
 
-/// Returns a rule file with one per-client rule for each limit. A request must pass all of them.
+/// Returns the text of a rule file that applies each of `limits` per client. A request must pass
+/// all of the limits.
 pub(crate) fn rules(limits: &[&str]) -> String {
     let rule = |(name, limit)| format!("{{ name = '{name}', limit = '{limit}', key = 'client' }}");
     let rules: Vec<_> = limits.iter().enumerate().map(rule).collect();

@@ -10,15 +10,15 @@ use crate::servers::Server;
 
 const NGINX: &str = "nginx -e stderr -p . -c config";
 
-/// The parts of different spellings of a login request. Some server or framework routes each of
-/// them to `POST /login`.
+/// The parts from which the tests build different spellings of a login request. For each part,
+/// there is a server or framework that still routes the request to `POST /login`.
 const METHODS: [&str; 2] = ["POST", "post"];
 const PREFIXES: [&str; 7] = ["/", "//", "/%2f", "/./", "/x/../", "/x/%2e%2e%2F", "http://a/"];
 const NAMES: [&str; 3] = ["login", "LOGIN", "%6cogin"];
 const SUFFIXES: [&str; 4] = ["", "/", "?deny=403", ";x=1"];
 
-/// Headers with which a client could try to fool the limiter. Each one either misstates the client
-/// or the request, or asks the proxy to drop a header that it sends to the limiter.
+/// Headers with which a client could try to fool the limiter. Each one either lies about the
+/// client's address or the request, or asks the proxy to drop a header that the limiter needs.
 const LIES: [&str; 7] = [
     "X-Forwarded-For: 10.0.0.1",
     "X-Real-IP: 10.0.0.2",
@@ -29,8 +29,8 @@ const LIES: [&str; 7] = [
     "Connection: X-Forwarded-Uri, X-Forwarded-Method",
 ];
 
-/// Headers that the proxy must remove. With each of them, some service would handle a different
-/// request than the one that the limiter has checked.
+/// Headers that the proxy must remove. Each of them can make a service behind the proxy see a
+/// different request than the one that the limiter has checked.
 const OVERRIDES: [(&str, &str); 10] = [
     ("script_name", "/x"),
     ("x_api_key", "key"),
@@ -45,21 +45,21 @@ const OVERRIDES: [(&str, &str); 10] = [
 ];
 
 #[tokio::test]
-async fn no_request_evades_the_caddyfile() {
+async fn no_request_evades_the_rate_limit_behind_caddy_with_the_example_caddyfile() {
     let command = "caddy run --adapter caddyfile --config config";
     // Expect 200 for the path `/a<b`, because Caddy escapes the `<`, so the service accepts it.
     cannot_be_evaded(command, include_str!("../../Caddyfile"), 200).await;
 }
 
 #[tokio::test]
-async fn no_request_evades_the_nginx_conf() {
+async fn no_request_evades_the_rate_limit_behind_nginx_with_the_example_config() {
     // Expect 400 for the path `/a<b`. That status comes from the service, because nginx would
     // respond with 429 or 500 if the limiter had rejected the path.
     cannot_be_evaded(NGINX, &nginx_conf(), 400).await;
 }
 
 #[tokio::test]
-async fn an_untrusted_nginx_responds_with_500_instead_of_429() {
+async fn nginx_responds_with_500_if_the_limiter_does_not_trust_its_address() {
     let node = Node::start(EXAMPLE_RULES, "--trust 10.0.0.0/8").await;
     let Some(proxy) = start_proxy(&node, NGINX, &nginx_conf()).await else { return };
     assert_eq!(send(&proxy, "GET /", "").await, 500);

@@ -131,7 +131,7 @@ async fn reloading_the_rules_under_load_does_not_reset_any_limit() {
 }
 
 #[tokio::test]
-async fn an_invalid_file_keeps_the_old_rules() {
+async fn reloading_an_invalid_rule_file_keeps_the_old_rules() {
     let nodes = [Node::start(&rules(&["3/day"]), "").await];
     let files = [
         (rules(&["9/dya"]), "invalid period `dya`"),

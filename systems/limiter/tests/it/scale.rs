@@ -15,7 +15,7 @@ const REQUESTS: u32 = 100_000;
 const TIME: Duration = Duration::from_secs(4);
 
 #[tokio::test(flavor = "multi_thread")]
-async fn speed() {
+async fn benchmark_throughput_and_latency_including_redis_outages() {
     if !is_long() {
         return testing::skip("set VOUSSOIR_LONG=1");
     }

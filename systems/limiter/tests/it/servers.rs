@@ -19,8 +19,9 @@ pub(crate) struct Server {
 }
 
 impl Server {
-    /// Runs `command` in a temporary directory that contains `config` as a file of that name, with
-    /// port 7380 replaced by a free port. Returns `None` if the program is not installed.
+    /// Runs `command` in a temporary directory. First writes `config` to a file named `config`
+    /// there, with port 7380 replaced by a free port. Returns `None` if the program is not
+    /// installed.
     pub(crate) async fn start(command: &str, config: &str) -> Option<Self> {
         let (name, arguments) = command.split_once(' ').unwrap();
         let address = TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap();

@@ -55,8 +55,8 @@ fn check_changing_limits(node: &Node) {
     assert_eq!(removed, 1);
     assert!(is_allowed("ada 6 7 3600 7"));
 
-    // Get a denial, which the node caches. If a check in the pipeline below did not wait for the
-    // `DEL` before it, it would wrongly get this cached denial.
+    // Get a denial, which the node caches. Each `CL.THROTTLE` in the pipeline below must wait for
+    // the preceding `DEL`, or it would wrongly get this cached denial.
     assert!(!is_allowed("ada 0 1 3600"));
     let mut resets = redis::pipe();
     for _ in 0..20 {
@@ -139,7 +139,7 @@ fn connect(node: &Node) -> TcpStream {
 }
 
 #[tokio::test]
-async fn a_full_node_allows_new_keys_and_counts_the_forgotten_ones() {
+async fn a_node_at_its_key_limit_allows_new_keys_and_counts_the_keys_it_evicts() {
     let node = Node::start(EXAMPLE_RULES, "").await;
     let forgotten_keys = async || {
         let metrics = node.http.get(node.program.url("/metrics")).send().await.unwrap();

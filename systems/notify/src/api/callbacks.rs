@@ -50,14 +50,14 @@ pub(super) async fn post(
     let Record { delivery, state: before, provider: sender } =
         found.ok_or_else(|| unknown("delivery", id.as_str()))?;
 
-    // Refuse a failure report while the delivery is still pending. Storing it would cancel the
-    // retry of a call whose response was lost.
+    // Refuse a failure report while the delivery is still pending. If the provider's response to
+    // our call was lost, a retry is due, and storing the failure would cancel that retry.
     if state == State::Undelivered && before.is_pending() {
         let detail = "The delivery has not ended yet. Report its failure again later.";
         return Err(Problem::new(StatusCode::CONFLICT, "notify:still-pending", detail));
     }
-    // Ignore reports that would not advance the state. Also ignore a failure if another provider
-    // has sent the message, because it says nothing about that provider's copy.
+    // Ignore reports that would not advance the state. Also ignore a failure report if a different
+    // provider has sent the message, because that provider's copy may still arrive.
     let is_failure = matches!(state, State::Undelivered | State::Bounced);
     if state <= before || (is_failure && sender.is_some_and(|sender| sender != name)) {
         return Ok(tx.commit().await?);

@@ -50,8 +50,9 @@ pub(super) async fn post(
         return Err(invalid("ttl", "at least 1s"));
     }
 
-    // With real providers, users are restricted to the type `message`. Otherwise, a user could
-    // trigger an SMS or a mail in the shop's name, such as a forged order confirmation.
+    // Unless the providers are demo providers, users can send only events of the type `message`.
+    // Otherwise, a user could trigger an SMS or a mail that seems to come from the shop running
+    // this service, such as a forged order confirmation.
     if account.role == Role::User && event.kind != EventType::message() && !app.providers.is_demo()
     {
         return Err(forbidden("Users only send events of the type `message`."));

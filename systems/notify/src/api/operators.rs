@@ -25,7 +25,7 @@ pub(super) fn routes() -> Routes<Arc<App>> {
         .route_layer(from_extractor::<Operator>())
 }
 
-/// Returns the templates of a type, or an error if it has none.
+/// Returns the templates of the event type `name`, or an error if that type has none.
 pub(super) async fn templates_of(app: &App, name: &str) -> Result<Templates> {
     let kind = EventType::parse(name).ok_or_else(|| unknown("type", name))?;
     let templates = db::templates::find(&app.db, &kind).await?;

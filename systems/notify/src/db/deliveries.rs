@@ -87,8 +87,8 @@ impl Ending {
     }
 }
 
-/// Inserts deliveries. Those in `queued` wait for their jobs, while `for_inbox` goes straight into
-/// the inbox.
+/// Returns the statement that inserts deliveries. Those in `queued` get the state `Queued` until a
+/// job sends them, while `for_inbox` goes straight into its recipient's inbox.
 pub(crate) fn insert(
     queued: &[Delivery],
     for_inbox: Option<(&Delivery, Seq)>,
@@ -150,8 +150,8 @@ fn select_candidates(condition: Sql) -> Sql {
     select
 }
 
-/// Stores the final states of deliveries. If a callback arrived before the provider's response, the
-/// state from the callback is kept.
+/// Returns the statement that stores the final states of deliveries. If a provider's status
+/// callback arrived before its response to our request, the state from the callback is kept.
 pub(crate) fn end(endings: &[Ending]) -> Sql {
     let rows = endings.iter().map(|it| (&it.id, it.state, &it.provider, it.is_counted));
     sql!(
@@ -175,7 +175,8 @@ pub(crate) async fn mark_dead(db: &Db, ids: &[DeliveryId]) -> Result<Vec<Channel
     .await
 }
 
-/// Returns the newest deliveries of a user whose ids are below `before`.
+/// Returns up to `count` of a user's deliveries, newest first. If `before` is given, returns only
+/// those with smaller ids.
 pub(crate) async fn list(
     db: &Db,
     user: &UserName,
@@ -190,8 +191,8 @@ pub(crate) async fn list(
     db.all(select).await
 }
 
-/// Locks and returns a delivery, because several callbacks for it can arrive at different nodes at
-/// once.
+/// Locks and returns a delivery. The lock is needed because several status callbacks for one
+/// delivery can arrive at different nodes at once.
 pub(crate) async fn lock(tx: &mut Tx, id: &DeliveryId, channel: Channel) -> Result<Option<Record>> {
     let select = sql!(
         "select * from deliveries where id = :id and channel = :channel for update",

@@ -54,7 +54,7 @@ pub(crate) async fn set_content(
     db.execute(update).await.map(drop)
 }
 
-/// Moves the deliveries in a digest to another digest, and returns how many there were.
+/// Moves the deliveries from the digest `old` to the digest `new`, and returns how many were moved.
 pub(crate) async fn move_members(tx: &mut Tx, old: &DeliveryId, new: &DeliveryId) -> Result<u64> {
     tx.execute(sql!("update deliveries set digest = :new where digest = :old", new, old)).await
 }

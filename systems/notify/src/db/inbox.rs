@@ -35,16 +35,16 @@ pub(crate) async fn add(tx: &mut Tx, id: &DeliveryId, seq: Seq) -> Result<()> {
     tx.execute(update).await.map(drop)
 }
 
-/// Returns a sequence number up to which the inboxes of `users` can get no more messages. It covers
-/// all messages that have been committed so far.
+/// Returns a sequence number that is at least that of every committed message of `users`, and makes
+/// sure that all their future messages get higher numbers.
 ///
-/// The update waits for the transactions that have already taken a number, and forces later
-/// transactions to take a higher number.
+/// To do so, it raises each user's `closed_seq`. That update waits for the transactions that have
+/// already taken a number, and forces later transactions to take a higher number.
 pub(crate) async fn close(db: &Db, users: &BTreeSet<&UserName>) -> Result<Seq> {
     let select = "select coalesce(max(last_seq), 0) from users where name in :users";
     let last: Seq = db.one(sql!(select, users = db::list(users))).await?;
 
-    // The set is sorted, so all readers lock the rows in the same order and cannot deadlock.
+    // `users` is sorted, so concurrent calls lock the rows in the same order and cannot deadlock.
     let update = sql!(
         "insert into users(name, closed_seq) values :rows
          on conflict(name) do update
@@ -67,7 +67,7 @@ pub(crate) async fn latest(db: &Db, users: &[UserName]) -> Result<HashMap<UserNa
     Ok(rows.into_iter().map(|(user, seq, at)| (user, Cursor { seq, at })).collect())
 }
 
-/// Returns the messages starting at the sequence number `from`.
+/// Returns up to `count` of the user's messages in order, starting at the sequence number `from`.
 pub(crate) async fn page(
     db: &Db,
     user: &UserName,
@@ -85,7 +85,7 @@ pub(crate) async fn page(
     Ok(messages.into_iter().map(|Message(cursor, delivery)| (cursor, delivery)).collect())
 }
 
-/// Returns the newest message after skipping `skipped` messages.
+/// Skips the user's `skipped` newest messages, and returns the cursor of the next older one.
 pub(crate) async fn newest(db: &Db, user: &UserName, skipped: u32) -> Result<Option<Cursor>> {
     db.optional(sql!(
         "select seq, at from deliveries where recipient = :user and seq > 0
@@ -96,8 +96,10 @@ pub(crate) async fn newest(db: &Db, user: &UserName, skipped: u32) -> Result<Opt
     .await
 }
 
-/// Returns the last message that comes before every message from `time` or later. The query goes by
-/// sequence number, because the timestamps are not strictly in the same order.
+/// Finds the user's first message with a timestamp of `time` or later, and returns the cursor of
+/// the message before it. If all messages are older than `time`, returns the cursor of the last
+/// one. "First" and "last" go by sequence number, because the timestamps are not strictly in the
+/// same order.
 pub(crate) async fn before(db: &Db, user: &UserName, time: i64) -> Result<Option<Cursor>> {
     db.optional(sql!(
         "select seq, at from deliveries

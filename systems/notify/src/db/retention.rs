@@ -18,9 +18,10 @@ pub(crate) async fn users_with_more_than(db: &Db, count: u32) -> Result<Vec<User
 /// Deletes a user's old deliveries, and returns how many it deleted. It stops at 1,000, so that
 /// other writes get their turn.
 ///
-/// Keeps the newest `kept` deliveries, those that are still waiting, and those whose digest is
-/// still waiting. Dead letters are kept twice as long, because the time for replaying them only
-/// starts at their last attempt.
+/// Keeps the newest `kept` deliveries, those that are still waiting to be sent, and those that are
+/// part of a digest that is still waiting. Dead letters (failed deliveries) are kept for twice
+/// `age`, because they can only be replayed after their last attempt, which can be long after they
+/// were created.
 pub(crate) async fn delete_some(db: &Db, user: &UserName, age: Duration, kept: u32) -> Result<u64> {
     db.execute(sql!(
         "delete from deliveries where id in array(

@@ -27,8 +27,8 @@ impl FromRow for Route {
     }
 }
 
-/// Returns everything that the fan-out of an event needs, in one round trip. An unknown type has no
-/// routes.
+/// Returns the channels through which an event of type `kind` reaches `user`, with each channel's
+/// template and mode, in one round trip. The result is empty for an unknown type.
 pub(crate) async fn routes(db: &Db, kind: &EventType, user: &UserName) -> Result<Vec<Route>> {
     db.all(sql!(
         "select t.channel, t.title, t.text,

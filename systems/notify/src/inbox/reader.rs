@@ -42,8 +42,8 @@ impl Reader {
             let Some(page) = place.next_page(&self.db).await? else {
                 return Ok((Vec::new(), true));
             };
-            // If this page is full, stop at its last message. The inbox's unread messages may have
-            // to come before those on the other pages.
+            // If this page is full, return nothing beyond its last message, from any inbox. This
+            // inbox may have more messages that must come before the later ones from other inboxes.
             if let Some((last, _)) = page.messages.last().filter(|_| page.is_full) {
                 end = end.min((last.seq, index));
             }
@@ -74,8 +74,8 @@ impl Reader {
             return Ok(Seq(i64::MAX));
         }
 
-        // Let this write use the disk's reserve. It takes no lasting space, and reading must keep
-        // working when the disk is full.
+        // Let this write use the disk space that is reserved for emergencies. The write takes no
+        // lasting space, and reading must keep working when the disk is full.
         let users = self.places.iter().map(|place| &place.user).collect();
         disk::with_reserve(db::inbox::close(&self.db, &users)).await
     }
@@ -113,8 +113,9 @@ impl Place {
         let is_full = rows.len() == PAGE as usize;
         let mut rows = rows.into_iter();
 
-        // The page should start with the cursor's own message. If that is gone, new messages may
-        // have the same or a lower number, so find the position again by time.
+        // The page should start with the message that the cursor points to. If a failover has lost
+        // that message, new messages may have the same or a lower sequence number, so find the
+        // position again by timestamp.
         if let Some(cursor) = self.cursor
             && rows.next().is_none_or(|(first, _)| first != cursor)
         {

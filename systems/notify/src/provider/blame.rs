@@ -18,9 +18,9 @@ use crate::user::UserName;
 /// The number of recipients whose failures are remembered.
 const CAPACITY: usize = 10_000;
 
-/// How long a recipient's counted failure is remembered. Unless there is an outage or the breaker
-/// changes its state, the recipient's next failure counts only once some call has succeeded at
-/// least this much later.
+/// How long a recipient's failures are ignored after one has counted for the breaker. They count
+/// again once any call succeeds at least this long after the counted failure. They also count again
+/// during an outage, or after the breaker changes its state.
 ///
 /// The time is well above a breaker's window. Otherwise, two failures of one recipient could be
 /// half of all counted calls, and trip a breaker that uses `failure_rate`.
@@ -28,8 +28,9 @@ const MEMORY: Duration = Duration::from_secs(60);
 
 /// The number of recipients that must fail with no success in between before every failure counts.
 ///
-/// The breaker needs to see failures over a whole second. Without this rule, it would never open if
-/// all recipients used up their one counted failure in a single burst.
+/// The breaker opens only if failures keep coming for a whole second. Without this rule, the
+/// breaker would stay closed if all recipients had their one counted failure in the same short
+/// burst.
 const OUTAGE: usize = 5;
 
 pub(super) struct Blame {
@@ -93,8 +94,8 @@ impl Evidence {
             return false;
         }
 
-        // Bound the memory by forgetting all recipients. It takes thousands of them to get here, so
-        // a single recipient cannot use this to make failures count twice.
+        // When the map is full, clear it to bound its memory. Filling it takes thousands of
+        // recipients, so a single recipient cannot trigger this to make their failures count again.
         if self.counted.len() >= CAPACITY {
             self.counted.clear();
         }
@@ -108,7 +109,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_recipients_failures_count_at_most_once_a_minute_while_others_succeed() {
+    fn one_recipients_failures_count_against_a_working_provider_at_most_once_a_minute() {
         let eve = UserName::parse("eve").unwrap();
         let mut random = fastrand::Rng::with_seed(1);
         let mut evidence = Blame::new().evidence.into_inner();

@@ -21,8 +21,9 @@ pub(crate) struct Config {
 impl Default for Config {
     fn default() -> Self {
         Self {
-            // Start at one second, so that the first retry is soon enough for a sign-in code. The
-            // cap bounds the delay after an outage, and jitter spreads out the backlog.
+            // Start at one second, so that a sign-in code is retried while the user still waits for
+            // it. The cap limits how long messages keep waiting after an outage ends, and jitter
+            // spreads out their retries.
             backoff: Backoff::exponential(Duration::from_secs(1))
                 .cap(Duration::from_secs(600))
                 .jitter(),

@@ -34,7 +34,8 @@ pub(crate) enum NotSent {
     /// The bulkhead or the rate limit has no capacity now, but may have some after this time.
     #[error("busy")]
     Busy(Duration),
-    /// Other calls for this recipient hold its whole share of the bulkhead.
+    /// Other calls for this recipient already hold all the bulkhead permits that one recipient may
+    /// have.
     #[error("busy with this recipient")]
     ShareUsedUp,
     #[error("{cause} (breaker open)")]
@@ -42,8 +43,8 @@ pub(crate) enum NotSent {
 }
 
 impl NotSent {
-    /// Returns how long to postpone the message, or `None` if a call failed, which uses up an
-    /// attempt.
+    /// Returns how long to postpone the message without using up an attempt. Returns `None` for a
+    /// failed call, which does use up an attempt.
     pub(crate) fn retry_after(&self) -> Option<Duration> {
         match self {
             Self::Call(CallError::Throttled(time))

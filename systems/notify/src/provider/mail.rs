@@ -71,8 +71,9 @@ fn header(name: &'static str, value: String) -> HeaderValue {
     HeaderValue::new(HeaderName::new_from_ascii_str(name), value)
 }
 
-/// Returns the `Subject` header. A title that looks like an encoded word (RFC 2047) is encoded
-/// itself. Otherwise, the mail program would decode it, and show text that we have not checked.
+/// Returns the `Subject` header. If the title looks like an encoded word (RFC 2047), we encode it
+/// once more. Otherwise, the mail program would decode the title, and show text that we have not
+/// checked.
 fn subject(title: &str) -> HeaderValue {
     if !title.contains("=?") {
         return header("Subject", title.to_owned());

@@ -17,7 +17,7 @@ use crate::user::UserName;
 const PROVIDER: &str = "name = 'sms'\nchannel = 'sms'\nurl = 'demo:'";
 
 #[test]
-fn the_policy_survives_outages_and_noisy_recipients() {
+fn the_default_provider_policy_survives_simulated_outages_and_noisy_recipients() {
     let simulation = Simulation::new()
         .servers(1)
         .rate(10.0)

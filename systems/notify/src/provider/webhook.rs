@@ -21,9 +21,9 @@ use crate::delivery::Delivery;
 /// The default timeout for a call. The Standard Webhooks specification recommends 15 to 30 s.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// The bounds for `Retry-After`. A wait of 0 would cause a tight loop, because postponing uses no
-/// attempt. The upper bound keeps one wrong header from delaying a message for a day. A provider
-/// that really needs longer can send the header again.
+/// The bounds for `Retry-After`. A wait of 0 would cause a tight loop, because postponing a job
+/// does not count toward its attempts. The upper bound keeps one wrong header from delaying a
+/// message for a day. A provider that really needs longer can send the header again.
 const MIN_RETRY_AFTER: Duration = Duration::from_secs(1);
 const MAX_RETRY_AFTER: Duration = Duration::from_secs(15 * 60);
 

@@ -49,7 +49,7 @@ async fn a_failure_callback_neither_cancels_a_retry_nor_overrides_another_provid
 }
 
 #[tokio::test]
-async fn a_digest_that_bounces_later_becomes_one_in_app_message() {
+async fn a_digest_that_bounces_after_sending_falls_back_to_a_single_inbox_message() {
     let receiver = Receiver::start(Behavior::Works).await;
     let options = ["--digest-after", "1ms", "--push-per-hour", "0"];
     let system = System::start(&receiver.for_all_channels(), &options).await;

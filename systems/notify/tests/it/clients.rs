@@ -14,7 +14,7 @@ fn run_python(script: &str, modules: &[&str]) {
 }
 
 #[test]
-fn apprise_and_curl_send_while_aiosmtpd_and_standardwebhooks_receive() {
+fn messages_sent_with_apprise_and_curl_reach_aiosmtpd_and_standardwebhooks_receivers() {
     run_python("notify.py", &["aiosmtpd", "apprise", "standardwebhooks"]);
 }
 
@@ -26,6 +26,6 @@ fn providers_with_tls_need_a_valid_certificate() {
 }
 
 #[test]
-fn the_page_shows_a_failover_and_a_replay() {
+fn the_web_page_shows_a_provider_failover_and_the_replay_of_a_message() {
     client("notify.mjs", &[PROGRAM, Data::local().directory().to_str().unwrap()]);
 }

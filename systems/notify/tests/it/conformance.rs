@@ -1,4 +1,5 @@
-//! Describes notify's routes and its probe to the conformance suite.
+//! Runs the conformance suite on notify. The suite needs a description of notify's routes, and a
+//! `probe` function that checks whether the service works.
 
 use std::time::Duration;
 
@@ -26,12 +27,14 @@ impl System for Notify {
     fn describe(&self) -> Description {
         let mut description = Description::new(PROGRAM, env!("CARGO_MANIFEST_DIR"), 7400)
             .env(accounts::ENV.0, accounts::ENV.1)
-            // Raise the event limit, because the probe sends more than the default allows. The
-            // quota assumes that each event stores up to 4 KiB for two channels, or less for four.
+            // Raise the event limit, because `probe` sends more events than the default allows.
+            // `quota` is the number of bytes that an attacker and the probe may store together. It
+            // assumes that each event stores up to 4 KiB for each of two channels, or less for each
+            // of four.
             .options(&["--events-per-hour", "200"])
             .quota(4_000_000)
-            // The database times out after 15 s, and the server after 30 s. Use a deadline between
-            // the two, so that the server's timeout cannot hide a statement that has none.
+            // A database statement times out after 15 s, and a request after 30 s. Use a deadline
+            // between the two, so that the suite notices a statement that lacks its own timeout.
             .deadline(Duration::from_secs(20))
             .lease(Duration::from_secs(15))
             .readme_setup(concat!("cp '", env!("CARGO_MANIFEST_DIR"), "/providers.toml' ."))
@@ -52,7 +55,7 @@ impl System for Notify {
         description
     }
 
-    /// Creates a user with a secret message.
+    /// Creates a user, and puts a secret message into that user's inbox.
     async fn sign_up(&self, client: &mut Client, role: Role) -> Result {
         accounts::sign_up(client, role).await?;
 
@@ -62,8 +65,8 @@ impl System for Notify {
         Ok(())
     }
 
-    /// Sends a message, opens a stream and reads the message on another node, and waits until it is
-    /// pushed.
+    /// Sends a message, and checks that another node can open a stream and has the message in the
+    /// user's inbox. Then waits until the push notification has been sent.
     async fn probe(&self, client: &Client) -> Result {
         let event = json!({
             "type": "message",

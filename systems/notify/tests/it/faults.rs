@@ -113,7 +113,7 @@ async fn after_a_restore_messages_are_resent_with_the_same_ids_and_readers_resum
 }
 
 #[tokio::test]
-async fn a_full_disk_refuses_events_and_loses_none() {
+async fn events_get_503_while_the_disk_is_full_and_accepted_events_are_not_lost() {
     let receiver = Receiver::start(Behavior::Works).await;
     let mut disk = None;
     let start = |data: &Data, options: &[&str]| {

@@ -14,7 +14,8 @@ use testing::{Data, eventually, is_long};
 use crate::receiver::{Behavior, Receiver};
 use crate::support::System;
 
-/// The ways in which a provider can misbehave. A short run uses only the first six.
+/// The ways in which a provider can misbehave. Without `VOUSSOIR_LONG=1`, only the first six are
+/// tested for the first provider.
 const FAULTS: [Behavior; 12] = [
     Behavior::Status(500),
     Behavior::Status(410),
@@ -38,7 +39,7 @@ const BREAKERS: [&str; 3] = [
     "breaker = { min_calls = 2, open_for = '1h' }",
 ];
 
-/// The number of messages to Eve, which is more than a queue has workers.
+/// The number of messages to Eve. There are enough to occupy all workers of a queue.
 const FLOOD: usize = 50;
 
 /// The number of messages to the other users.
@@ -81,8 +82,8 @@ async fn provider_faults_for_one_recipient_affect_no_others_and_lose_no_message(
 }
 
 async fn generate(channel: &'static str, fault: Behavior, random: &mut Rng) -> Case {
-    // Optionally add a second provider, which has the same fault, hangs and so occupies workers, or
-    // has a random fault.
+    // Optionally add a second provider. It either has the same fault as the first, or hangs (which
+    // occupies workers), or has a random fault.
     let any = random.choice(FAULTS);
     let second = random.choice([None, Some(fault), Some(Behavior::Hangs), any]).unwrap();
     let faults: Vec<_> = [fault].into_iter().chain(second).collect();
@@ -132,7 +133,8 @@ async fn play(cases: &[Case]) {
         )
         .await;
     }
-    // Only long runs check the time, because they have the machine to themselves.
+    // Check the time only with `VOUSSOIR_LONG=1`, because only then does the test have the machine
+    // to itself.
     if is_long() {
         assert!(start.elapsed() < Duration::from_secs(10), "{:?}", start.elapsed());
     } else {
@@ -143,8 +145,8 @@ async fn play(cases: &[Case]) {
     for receiver in cases.iter().flat_map(|case| &case.receivers) {
         receiver.log().exceptions.clear();
     }
-    // The hanging calls fail only now that the faults have ended. Wait for that before replaying
-    // the dead letters.
+    // Calls that were hanging fail only now that the faults have ended. Wait until they have
+    // failed, and then replay the dead letters.
     system.settle().await;
     system.ok("POST /dead-letters/replay", json!(null)).await;
     system.settle().await;
@@ -161,8 +163,8 @@ async fn play(cases: &[Case]) {
     }
 }
 
-/// The generated outages vary in their fault, their breaker, their number of recipients, and
-/// whether the first calls all fail at once.
+/// Each random outage has its own fault, breaker configuration, and number of recipients. In some
+/// outages, the first calls all fail at once.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_provider_that_is_down_is_skipped_until_it_is_back() {
     for seed in 1..=if is_long() { 6 } else { 1 } {

@@ -14,7 +14,7 @@ use crate::support::System;
 const PATIENCE: Duration = Duration::from_secs(90);
 
 #[tokio::test]
-async fn a_poll_starts_at_a_time_or_with_the_latest_message() {
+async fn the_since_parameter_selects_messages_by_time_or_only_the_latest_one() {
     let system = System::start("", &[]).await;
     system.send("app", 3, 0..20).await;
 
@@ -26,7 +26,7 @@ async fn a_poll_starts_at_a_time_or_with_the_latest_message() {
 }
 
 #[tokio::test]
-async fn only_the_streams_of_a_revoked_account_end() {
+async fn revoking_an_accounts_tokens_closes_only_that_accounts_streams() {
     let system = System::start("", &[]).await;
     let eve = system.add_account("eve", "user").await;
     let mut kept = system.request("GET /NAME/raw").send().await.unwrap();
@@ -43,7 +43,7 @@ async fn only_the_streams_of_a_revoked_account_end() {
     assert_eq!(next_lines(&mut kept, 1).await, ["<0>"]);
 }
 
-/// Returns the next messages of a raw stream.
+/// Reads at least `count` more messages from a stream of the `/raw` endpoint, and returns them.
 async fn next_lines(stream: &mut Response, count: usize) -> Vec<String> {
     let mut text = String::new();
     let read = async {
@@ -70,7 +70,8 @@ async fn old_messages_are_deleted_except_for_the_newest_and_the_unsent() {
     );
     system.db().await.execute(old).await.unwrap();
 
-    // Retention runs at startup. It keeps the newest 1,000 of 1,100 messages, and the unsent one.
+    // Restart the node, because old messages are deleted at startup. That keeps the newest 1,000 of
+    // the 1,100 messages, plus the one older message that is still unsent.
     system.crash();
     eventually("99 are deleted", async || system.inbox("all").await.len() == 1001).await;
 }

@@ -11,7 +11,7 @@ use testing::{answer, installed, program, status};
 use crate::support::System;
 
 #[tokio::test]
-async fn the_command_line_of_ntfy_publishes_polls_and_subscribes() {
+async fn the_ntfy_cli_can_publish_poll_and_subscribe() {
     if !installed("ntfy") {
         return;
     }
@@ -93,7 +93,7 @@ async fn publishing_by_link_rejects_cookies_cross_site_requests_and_head() {
 }
 
 #[tokio::test]
-async fn empty_fields_count_as_missing() {
+async fn empty_fields_of_a_published_message_are_treated_as_missing() {
     let system = System::start("", &[]).await;
     let message = json!({ "topic": system.user, "priority": 0, "delay": "", "attach": null });
     let sent = system.ok("POST /?tags=a,,b", message).await;

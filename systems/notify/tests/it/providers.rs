@@ -10,8 +10,8 @@ use testing::{Data, Program, eventually, is_long};
 use crate::receiver::{Behavior, Receiver};
 use crate::support::{PROGRAM, System};
 
-/// The time within which messages must be sent. Only long runs check it, because only they have the
-/// machine to themselves.
+/// The time within which messages must be sent. The tests check it only with `VOUSSOIR_LONG=1`,
+/// because only then do they have the machine to themselves.
 const REQUIRED: Duration = Duration::from_secs(30);
 
 #[tokio::test]
@@ -48,7 +48,7 @@ async fn is_closed(system: &System) -> bool {
 }
 
 #[tokio::test]
-async fn waiting_for_an_open_breaker_uses_no_attempt() {
+async fn waiting_for_an_open_breaker_does_not_count_as_a_delivery_attempt() {
     let only = Receiver::start(Behavior::Status(500)).await;
     let breaker = "breaker = { consecutive_failures = 2, open_for = '3s' }";
     let providers = format!("attempts = 1\n{}", only.provider("sms", breaker));
@@ -80,7 +80,7 @@ async fn the_timeouts_of_one_recipient_leave_the_breaker_closed() {
 }
 
 #[tokio::test]
-async fn retry_after_delays_only_its_message() {
+async fn a_providers_retry_after_delays_only_the_refused_message() {
     let only = Receiver::start(Behavior::RetryAfter(429, 3600)).await;
     let providers = format!("attempts = 1\n{}", only.provider("sms", ""));
     let system = System::start_one(Data::new(), &providers, &[]).await;
@@ -95,7 +95,7 @@ async fn retry_after_delays_only_its_message() {
 }
 
 #[tokio::test]
-async fn a_message_is_sent_after_its_retry_after_without_using_an_attempt() {
+async fn a_message_is_resent_after_retry_after_and_the_refusal_does_not_count_as_an_attempt() {
     let only = Receiver::start(Behavior::RetryAfter(503, 2)).await;
     let providers = format!("attempts = 1\n{}", only.provider("sms", ""));
     let system = System::start(&providers, &[]).await;
@@ -180,7 +180,7 @@ async fn replaying_dead_letters_does_not_resend_on_other_channels() {
 }
 
 #[tokio::test]
-async fn a_bounce_ends_a_message_and_a_permanent_error_makes_it_a_dead_letter() {
+async fn a_bounced_message_is_not_retried_and_a_permanent_error_makes_a_dead_letter() {
     let first = Receiver::start(Behavior::Status(410)).await;
     let second = Receiver::start(Behavior::Status(400)).await;
     let providers =
@@ -253,11 +253,12 @@ async fn a_backlog_of_mails_delays_neither_urgent_messages_nor_other_users() {
             testing::skip("the time limit needs VOUSSOIR_LONG=1");
         }
         // If urgent messages shared the queue, the whole remaining backlog would come first. Expect
-        // less than half of it.
+        // less than half of that backlog to be sent before the urgent message.
         assert!(2 * (urgent - before) < backlog - before, "{} mails came first", urgent - before);
     }
 
-    // Another user's mail must overtake the backlog. In order of arrival, it would take minutes.
+    // Another user's mail must overtake the backlog. If mails were sent in order of arrival, this
+    // one would wait for minutes.
     let others = system.add_users(1).await;
     let start = Instant::now();
     system.send_to(&others, "mail", 3, 0..1).await;

@@ -35,7 +35,7 @@ pub(crate) enum Behavior {
 #[derive(Default)]
 pub(crate) struct Log {
     pub(crate) behavior: Behavior,
-    /// The users for whom the provider behaves differently.
+    /// The users who get a different behavior than `behavior`.
     pub(crate) exceptions: HashMap<String, Behavior>,
     pub(crate) calls: Vec<Instant>,
     /// The messages that the provider accepted, with duplicates.

@@ -1,4 +1,4 @@
-//! Each message goes to the right channel at the right time.
+//! Tests that each message goes to the right channel at the right time.
 
 use common::db::sql;
 use jiff::{Timestamp, ToSpan};
@@ -50,7 +50,7 @@ async fn an_event_is_delivered_once_on_each_channel_per_idempotency_key() {
 }
 
 #[tokio::test]
-async fn the_sixth_push_message_is_in_exactly_one_digest() {
+async fn each_push_message_over_the_limit_of_five_appears_once_in_a_digest() {
     let (mut system, receiver) = start(&[]).await;
     // Let the first attempts fail, to check that they do not count against the push limit.
     receiver.log().behavior = Behavior::Status(429);
@@ -132,7 +132,7 @@ async fn a_digest_lists_identical_texts_of_one_event_only_once() {
 }
 
 #[tokio::test]
-async fn preferences_choose_channel_and_frequency() {
+async fn user_preferences_decide_the_channel_and_frequency_of_messages() {
     let (system, receiver) = start(&[]).await;
 
     system.prefer("*", "push", "digest").await;
@@ -230,12 +230,13 @@ async fn quiet_hours_end_on_time_when_the_clocks_change() {
 }
 
 #[tokio::test]
-async fn a_message_is_sent_if_quiet_hours_are_removed_just_as_it_is_held() {
+async fn removing_quiet_hours_just_as_a_message_is_being_held_still_sends_the_message() {
     let receiver = Receiver::start(Behavior::Works).await;
     let system = System::start_one(Data::local(), &receiver.for_all_channels(), &[]).await;
     begin_quiet_hours(&system).await;
-    // The trigger simulates a request that removes the quiet hours after the plan is made, but
-    // before the delivery is held. That request's release job would find nothing to release.
+    // The trigger simulates a request that removes the quiet hours after the system has decided to
+    // hold the delivery, but before it has stored the state `held`. The job that such a request
+    // enqueues to release held deliveries would find none.
     let race = sql!(
         "create trigger race before update on deliveries when new.state = 'held'
          begin update users set zone = null; end"

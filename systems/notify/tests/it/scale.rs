@@ -20,7 +20,8 @@ async fn start_one_node(data: Data) -> (System, Receiver) {
     (System::start_one(data, &receiver.for_all_channels(), &options).await, receiver)
 }
 
-/// Sends events with three webhooks and an in-app message each, and waits for the webhooks.
+/// Sends `events` events, each of which causes three webhook calls and an in-app message. Waits
+/// until `receiver` has got all the webhook calls.
 async fn ship(system: &System, receiver: &Receiver, users: &[String], events: usize) {
     let before = receiver.log().ids.len();
     let send = async |order| {
@@ -40,8 +41,8 @@ async fn an_event_takes_at_most_15_round_trips_to_postgres() {
     }
     let (system, receiver) = start_one_node(data).await;
 
-    // Measure several events and use the lowest count. The counter also includes polls and health
-    // checks, and a slower machine adds more of those.
+    // Measure the round trips of several events, and use the lowest result. The metric also counts
+    // polls and health checks, and a slower machine adds more of those.
     let mut alone = Vec::new();
     while alone.len() < 10 || (alone.len() < 200 && alone.iter().all(|count| *count > 15)) {
         let order = alone.len() + 1;
@@ -77,7 +78,8 @@ async fn an_event_takes_at_most_15_round_trips_to_postgres() {
 
 #[tokio::test]
 async fn idle_streams_cause_no_queries() {
-    // A long run lasts long enough to include a recheck of the credentials and a keepalive.
+    // With `VOUSSOIR_LONG=1`, wait 30 s, which is enough for the streams to recheck their
+    // credentials and send a keepalive.
     let (count, seconds, most) = if is_long() { (2000, 30, 40.0) } else { (150, 3, 100.0) };
     let system = System::start_one(Data::new(), "", &[]).await;
 
@@ -116,7 +118,7 @@ async fn idle_streams_cause_no_queries() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn deliveries_per_second() {
+async fn a_node_sends_at_least_1000_deliveries_per_second() {
     if !is_long() {
         return skip("a benchmark, only with VOUSSOIR_LONG");
     }

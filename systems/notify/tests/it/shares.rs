@@ -7,7 +7,7 @@ use crate::receiver::{Behavior, Receiver};
 use crate::support::System;
 
 #[tokio::test]
-async fn a_full_queue_refuses_only_the_events_that_need_it() {
+async fn a_full_queue_does_not_cause_events_for_another_queue_to_be_refused() {
     let receiver = Receiver::start(Behavior::Hangs).await;
     let system =
         System::start_one(Data::new(), &receiver.provider("sms", ""), &["--max-queued", "1"]).await;
@@ -18,7 +18,7 @@ async fn a_full_queue_refuses_only_the_events_that_need_it() {
 }
 
 #[tokio::test]
-async fn a_sender_at_its_share_of_a_queue_is_refused_while_new_senders_fit() {
+async fn a_sender_that_used_up_its_queue_share_is_refused_while_new_senders_are_accepted() {
     let receiver = Receiver::start(Behavior::Hangs).await;
     let options = ["--max-queued", "16"];
     let system = System::start(&receiver.provider("sms", ""), &options).await;

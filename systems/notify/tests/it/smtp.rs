@@ -10,8 +10,8 @@ use tokio::net::{TcpListener, TcpStream};
 
 use crate::support::System;
 
-/// Starts an SMTP server whose replies depend on the recipient. Returns its section for a providers
-/// file, and a counter of the mails that it has received.
+/// Starts an SMTP server whose replies depend on the recipient. Returns the provider configuration
+/// that points to this server, and a counter of the mails received.
 async fn start_server(options: &str) -> (String, Arc<AtomicUsize>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let provider = provider("relay", &listener, options);
@@ -98,7 +98,7 @@ async fn a_server_that_never_greets_times_out_and_the_next_one_is_used() {
 }
 
 #[tokio::test]
-async fn a_bounce_ends_a_mail_a_rejection_is_a_dead_letter_and_a_deferral_is_retried() {
+async fn bounced_mail_is_final_rejected_mail_is_dead_lettered_and_deferred_mail_is_retried() {
     let (relay, texts) = start_server("").await;
     let system = System::start(&format!("attempts = 3\nbackoff = '1ms'\n{relay}"), &[]).await;
 

@@ -1,8 +1,9 @@
-//! Tests that streams of one or more topics miss no message, despite reconnects, lost hints, and
-//! lost commits.
+//! Tests that a stream of one or more topics misses no message, despite reconnects, lost hints, and
+//! lost commits. A *hint* is the signal that a node sends after committing a message. If a hint is
+//! lost, a *sweep*, which polls the database every second, finds the message.
 //!
-//! The scenarios of a test have their own users and run concurrently, because they mostly wait for
-//! sweeps.
+//! The scenarios of a test have their own users and run concurrently, because they spend most of
+//! their time waiting for the next sweep.
 
 use std::time::Duration;
 
@@ -16,7 +17,8 @@ use tokio::time::{sleep, timeout};
 
 use crate::support::System;
 
-/// A pause that is longer than the interval between two sweeps.
+/// A pause that is long enough for a node to poll the database for new messages, which it does
+/// every second (a *sweep*).
 const SWEEP: Duration = Duration::from_millis(1200);
 
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -28,9 +30,9 @@ struct Scene<'a> {
 }
 
 impl<'a> Scene<'a> {
-    /// Creates one topic for each entry of `is_ahead`. If the entry is true, the topic acts as if
-    /// the clock had once been far ahead. Its sequence numbers then count up by one, so they often
-    /// collide with those of other such topics.
+    /// Creates one topic for each entry of `is_ahead`. Sequence numbers normally follow the clock,
+    /// but if the entry is true, the topic starts at a number far in the future. Its numbers then
+    /// count up by one, so they often equal those of another topic that is ahead.
     async fn new(system: &'a System, db: &'a Db, name: &str, is_ahead: &[bool]) -> Self {
         let mut topics = Vec::new();
         for (number, &is_ahead) in is_ahead.iter().enumerate() {
@@ -56,8 +58,9 @@ impl<'a> Scene<'a> {
         .await;
     }
 
-    /// Inserts a message without sending a hint, like a node that crashes right after its commit.
-    /// The message's timestamp is `age` in the past. The caller must commit the transaction.
+    /// Inserts a message directly into the database, so that no node is notified, as if a node had
+    /// crashed right after its commit. The message's timestamp is `age` in the past. The caller
+    /// must commit the transaction.
     async fn store(&self, topic: &str, text: &str, age: Duration) -> Tx {
         let mut tx = self.db.begin().await.unwrap();
         let advance = sql!(
@@ -148,7 +151,7 @@ async fn start() -> (System, Db, Rng) {
 }
 
 #[tokio::test]
-async fn a_poll_that_cannot_read_its_messages_gets_an_error_status() {
+async fn a_poll_gets_503_if_the_messages_cannot_be_read_from_the_database() {
     let (system, db, _) = start().await;
     let scene = Scene::new(&system, &db, "broken", &[false, false]).await;
     db.execute(sql!("alter table deliveries rename to unreadable")).await.unwrap();
@@ -175,8 +178,8 @@ async fn a_reader_that_reconnects_gets_each_message_once_and_in_order() {
     }
 
     join_all(scenes.into_iter().map(async |(scene, mut random)| {
-        // The first half is a backlog of several pages. Three writers add the rest while the reader
-        // reconnects.
+        // Write half of the messages first, so that the reader starts with a backlog of several
+        // pages. Three writers add the rest while the reader keeps reconnecting.
         write(&scene, 0..count / 2, random.fork()).await;
         let writers = (0..3)
             .map(|writer| write(&scene, (count / 2 + writer..count).step_by(3), random.fork()));
@@ -193,8 +196,8 @@ async fn a_reader_that_reconnects_gets_each_message_once_and_in_order() {
 
 async fn write(scene: &Scene<'_>, numbers: impl Iterator<Item = usize>, mut random: Rng) {
     for text in numbers.map(|number| number.to_string()) {
-        // Give the first topic the most messages, so that its pages fill up before those of the
-        // other topics.
+        // Give the first topic the most messages, so that it fills a page of results before the
+        // other topics do.
         let topic =
             &scene.topics[if random.bool() { 0 } else { random.usize(..scene.topics.len()) }];
         if random.bool() {
@@ -202,8 +205,9 @@ async fn write(scene: &Scene<'_>, numbers: impl Iterator<Item = usize>, mut rand
             continue;
         }
 
-        // Make some messages an hour old, as a digest is when it is stored. With PostgreSQL, also
-        // delay the commit, so that other messages overtake it.
+        // Give some messages a timestamp from an hour ago, like a digest that has been collecting
+        // messages for that long. With PostgreSQL, also delay the commit, so that later messages
+        // are committed first.
         let age = Duration::from_hours(random.u64(..2));
         let tx = scene.store(topic, &text, age).await;
         if scene.system.data.postgres().is_some() {
@@ -224,16 +228,17 @@ async fn read_in_pieces(scene: &Scene<'_>, count: usize, mut random: Rng) -> Vec
     read
 }
 
-/// Each scenario loses one or two messages, and then adds fewer, as many, or more new ones, with
-/// and without hints.
+/// Each scenario loses one or two messages, and then adds fewer, as many, or more new ones. Some
+/// new messages are stored without a hint, which is the signal that wakes up the open streams.
 #[tokio::test]
-async fn an_open_stream_misses_nothing_after_lost_commits_and_lost_hints() {
+async fn an_open_stream_misses_no_new_message_after_lost_commits_and_lost_wake_ups() {
     let (system, db, mut random) = start().await;
 
     let mut scenes = Vec::new();
     for (lost, added) in [(1, 1), (2, 1), (2, 2), (1, 2)] {
-        // `unannounced` is the index of the new message that has no hint. It is usually the last
-        // one, because an earlier one would make the scenario wait for a sweep.
+        // `unannounced` is the index of the new message that is stored without notifying the nodes.
+        // It is usually the last message, because an earlier one would make the scenario wait until
+        // a node polls the database.
         for unannounced in [added - 1, random.usize(..=added)] {
             let is_ahead = scenes.len() % 2 == 0 || random.bool();
             let is_ahead = vec![is_ahead; random.usize(1..=2)];

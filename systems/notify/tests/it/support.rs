@@ -13,7 +13,8 @@ use testing::{Data, Program, answer, eventually, is_long};
 pub(crate) const PROGRAM: &str = env!("CARGO_BIN_EXE_notify");
 pub(crate) const SECRET: &str = "whsec_YSBzZWNyZXQgZm9yIHRoZSB0ZXN0cyBvbmx5";
 
-/// The start of a providers file that retries messages often and almost without limit.
+/// Options for the top of a providers file. They make notify retry a message quickly, and up to
+/// 1,000 times.
 pub(crate) const PATIENT: &str = "backoff = '200ms'\nattempts = 1000\n";
 
 pub(crate) struct System {
@@ -88,8 +89,8 @@ impl System {
         new["token"].as_str().unwrap().to_owned()
     }
 
-    /// Creates a request such as `GET /people/NAME`, in which `NAME` is a placeholder for the
-    /// recipient.
+    /// Creates a request without a token, from a line such as `GET /people/NAME`. `NAME` is
+    /// replaced with `self.user`.
     pub(crate) fn anonymous(&self, line: &str) -> RequestBuilder {
         let (method, path) = line.split_once(' ').unwrap();
         let node = &self.nodes[self.turn.fetch_add(1, Relaxed) % self.nodes.len()];
@@ -132,12 +133,13 @@ impl System {
         json!({ "type": "shipped", "person": self.user, "data": { "order": order } })
     }
 
-    /// Sends events that go to one channel. The text of each is `<NUMBER>`.
+    /// Sends one event for each of `numbers`, on one channel only. For the number 7, the message's
+    /// text is `<7>`.
     pub(crate) async fn send(&self, channel: &str, priority: u8, numbers: Range<usize>) {
         self.send_to(std::slice::from_ref(&self.user), channel, priority, numbers).await;
     }
 
-    /// Like `send`, but the users get the events in turn.
+    /// Like `send`, but distributes the events over `users` in round-robin order.
     pub(crate) async fn send_to(
         &self,
         users: &[String],
@@ -163,7 +165,7 @@ impl System {
         self.sum_of_series(|series| series.starts_with(prefix)).await
     }
 
-    /// Returns the number of calls to providers with an outcome, according to `/metrics`.
+    /// Returns how many calls to providers have had this `outcome`, according to `/metrics`.
     pub(crate) async fn calls(&self, outcome: &str) -> usize {
         let label = format!("outcome=\"{outcome}\"");
         self.sum_of_series(|it| {
@@ -214,8 +216,8 @@ impl System {
         eventually("all jobs end", async || !has_jobs().await.unwrap()).await;
     }
 
-    /// Expires the leases of a crashed node right away, except in a long run. Returns the payloads
-    /// of the jobs that have been started.
+    /// Expires the job leases of a crashed node right away. If `VOUSSOIR_LONG` is set, leaves them
+    /// to expire by themselves instead. Returns the payloads of the jobs that have been started.
     pub(crate) async fn end_leases(db: &Db) -> Vec<String> {
         let select = sql!("select payload from jobs where attempts > 0");
         let mut begun: Vec<String> = db.all(select).await.unwrap();
@@ -242,8 +244,8 @@ impl System {
     }
 }
 
-/// Returns an HTTP client that reuses connections only in long runs. On a busy machine, a request
-/// could otherwise pick a connection that the node has just closed.
+/// Returns an HTTP client that does not reuse connections, unless `VOUSSOIR_LONG` is set. On a busy
+/// machine, a request could otherwise pick a connection that the node has just closed.
 fn client() -> Client {
     let idle = if is_long() { usize::MAX } else { 0 };
     Client::builder().pool_max_idle_per_host(idle).build().unwrap()

@@ -19,14 +19,14 @@ use crate::visit::Visit;
 /// The header with the team's API key, which is the system's only credential.
 pub(super) const KEY_HEADER: &str = "x-api-key";
 
-/// A client of the API, with or without the key.
+/// A client of the API, with or without the API key.
 #[derive(Clone)]
 pub(super) struct Caller {
     pub(super) app: Arc<App>,
     pub(super) is_team: bool,
     has_wrong_key: bool,
-    /// The key for this caller's rate limit and idempotency keys: `team`, or an anonymous client's
-    /// network.
+    /// The name under which this caller's rate limit and idempotency keys are tracked. It is `team`
+    /// for a caller with the API key, and otherwise the client's network address.
     pub(super) owner: String,
     /// The base URL of the default domain's short URLs.
     base: Url,
@@ -48,7 +48,8 @@ impl Caller {
         Ok(Self { app, is_team, has_wrong_key, owner, base })
     }
 
-    /// Rejects a wrong key, and anonymous clients if the service is private.
+    /// Rejects a caller with a wrong API key. If the service is private, also rejects anonymous
+    /// callers.
     pub(super) fn admit(&self) -> Result<()> {
         // Reject a wrong key instead of treating the caller as anonymous. Otherwise, a script with
         // an outdated key would silently create anonymous links.
@@ -67,8 +68,8 @@ impl Caller {
         self.base_of(&link.domain) + &link.code
     }
 
-    /// Returns a domain's host. The default domain has no name, so it gets the host from
-    /// `--public-url`, or else the one that this client has used.
+    /// Returns a domain's host. The default domain has no name, so its host comes from
+    /// `--public-url`, or else from this client's request.
     pub(super) fn host_of<'a>(&'a self, domain: &'a Domain) -> &'a str {
         if domain.is_default() { self.base.authority() } else { &domain.0 }
     }
@@ -91,8 +92,8 @@ impl Caller {
     }
 }
 
-/// Extracts the caller, and caches it in the request's extensions. Later middleware can then read
-/// it, and a wrong key counts only once toward the limit on guesses.
+/// Extracts the caller, and caches it in the request's extensions. Later middleware can then reuse
+/// the `Caller`, so a wrong API key counts only once per request toward the limit on guesses.
 impl FromRequestParts<Arc<App>> for Caller {
     type Rejection = Problem;
 

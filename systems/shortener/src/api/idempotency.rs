@@ -21,8 +21,8 @@ const MAX_RESPONSE: usize = 2 << 10;
 pub(super) fn layer(app: &App) -> IdempotencyLayer {
     #[cfg(feature = "redis")]
     if let Some(redis) = app.redis.get() {
-        // Put the database's epoch in the name, so that after a restore, we do not replay responses
-        // for links that were lost.
+        // Put the database's epoch, which changes when a backup is restored, in the table's name.
+        // Otherwise, we could replay responses for links that the restore has lost.
         let name = format!("shortener:{}", app.db.identity().epoch);
         // Allow 10,000 responses per client. At 2 KiB each, one client can take up to 20 MiB of
         // Redis.
@@ -36,9 +36,9 @@ pub(super) fn layer(app: &App) -> IdempotencyLayer {
         .max_response(MAX_RESPONSE)
 }
 
-/// Chooses an explicit commit for a request with an idempotency key. If such a request fails during
-/// an outage, we need to know that its link was not stored, or its key would stay blocked for a
-/// day.
+/// Chooses `Commit::Explicit` for a request with an idempotency key. With a separate commit step,
+/// an earlier error proves that the link was not stored, so the client can retry with the same key.
+/// Without that proof, the key would stay blocked for a day.
 pub(super) fn commit_for(request: &HeaderMap) -> Commit {
     if request.contains_key("idempotency-key") { Commit::Explicit } else { Commit::Implicit }
 }

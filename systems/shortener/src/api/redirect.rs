@@ -95,8 +95,9 @@ async fn statistics(caller: &Caller, link: &Link) -> Result<Response> {
     caller.admit()?;
     let clicks = caller.app.statistics.get(&link.id).await?;
 
-    // Show the target to the public only if anybody could get it from the redirect. Otherwise, the
-    // statistics would bypass the link's dates, click limit, or rules.
+    // Show the target URL to the public only if the link redirects every visitor to it. Otherwise,
+    // the statistics would reveal the target despite the link's validity dates, click limit, or
+    // redirect rules.
     let is_open =
         link.is_valid_at(time::now()) && link.max_clicks.is_none() && link.rules.is_empty();
 

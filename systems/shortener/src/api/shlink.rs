@@ -1,5 +1,5 @@
-//! Version 3 of the REST API of Shlink, another URL shortener. We implement it so that Shlink's
-//! clients work, and our team page uses it, too.
+//! Version 3 of the REST API of Shlink, another URL shortener. We implement this API so that
+//! Shlink's clients work. Our own page for managing links uses it, too.
 
 mod domains;
 mod edit;
@@ -29,8 +29,8 @@ use crate::app::App;
 use crate::error::Result;
 use error::{Answer, problem};
 
-/// The version of Shlink that we report to clients. If we claimed 4.3 or later, they would offer
-/// rules by location, which we do not support.
+/// The version of Shlink that we report to clients. If we claimed 4.3 or later, the clients would
+/// offer redirect rules based on the visitor's location, which we do not support.
 const VERSION: &str = "4.2.0";
 
 pub(super) fn routes(app: &Arc<App>) -> Routes<Arc<App>> {
@@ -39,7 +39,7 @@ pub(super) fn routes(app: &Arc<App>) -> Routes<Arc<App>> {
         .route("/health", get(health));
 
     // Answer all other paths below `/rest` with 404. Otherwise, they would match `/{*code}`, and be
-    // counted as orphan visits.
+    // counted as visits to a missing link (orphan visits).
     let unknown = || any(async || StatusCode::NOT_FOUND);
     Routes::new()
         .nest("/rest/v3", api)
@@ -54,8 +54,8 @@ pub(super) fn routes(app: &Arc<App>) -> Routes<Arc<App>> {
 }
 
 fn team_routes() -> Routes<Arc<App>> {
-    // Run at most two reports at a time, because a search can scan a whole table. That leaves half
-    // of SQLite's read connections free for redirects.
+    // Run at most two reports (the routes wrapped in `report`) at a time, because a search can scan
+    // a whole table. That leaves half of SQLite's read connections free for redirects.
     let reports = Bulkhead::builder(2).queue(64, Duration::from_secs(10)).build();
     let report = |route: Route<_>| {
         route.cost(REPORT).layer(from_fn_with_state(reports.clone(), with_permit))
@@ -119,8 +119,8 @@ async fn authorize(caller: Caller, request: Request) -> Result<Request> {
         return Err(problem(StatusCode::UNAUTHORIZED, name, detail));
     }
 
-    // Answer 404 for a path with a NUL character. No name contains one, and PostgreSQL would fail
-    // the query.
+    // Answer 404 for a path with a NUL character. Nothing that we store has NUL in its name, and
+    // PostgreSQL would reject the query.
     if request.uri().path().contains("%00") {
         return Err(error::not_found("short-url"));
     }

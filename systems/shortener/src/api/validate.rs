@@ -30,8 +30,8 @@ pub(super) fn target(url: &str, mut bases: impl Iterator<Item = Url>) -> Result<
         return Err(invalid("The URL is itself a short URL, so redirects could loop."));
     }
 
-    // Check the length again, because parsing has percent-encoded the URL, which can triple its
-    // length.
+    // Check the length again, because parsing has percent-encoded the URL, which can make it three
+    // times as long.
     at_most(MAX_URL, url.as_str().len(), "bytes in the encoded URL")?;
     Ok(url.into())
 }
@@ -59,14 +59,14 @@ pub(super) fn text(text: &str) -> Result<String> {
     Ok(text.replace(char::is_control, " ").trim().to_owned())
 }
 
-/// Validates a tag, and returns it in lower case and without spaces.
+/// Validates a tag, and returns it in lower case, with hyphens instead of whitespace.
 pub(super) fn tag(tag: &str) -> Result<String> {
     let tag = text(tag)?.to_lowercase().replace(char::is_whitespace, "-");
     if tag.is_empty() { Err(invalid("A tag must not be empty.")) } else { Ok(tag) }
 }
 
-/// Validates a domain, and returns it in the form in which
-/// [`of_host`](crate::domains::Domains::of_host) looks for it.
+/// Validates a domain, and normalizes it to the form that
+/// [`of_host`](crate::domains::Domains::of_host) uses for lookups.
 pub(super) fn domain(domain: &str) -> Result<Domain> {
     let error = || invalid(format!("Invalid domain `{domain}`: expected one like sho.rt."));
     let url = Url::parse(&format!("http://{}", text(domain)?)).map_err(|_| error())?;

@@ -11,7 +11,8 @@ use crate::visit::Visit;
 /// referrer.
 const MAX_FIELD: usize = 512;
 
-/// The approximate bytes that a row takes in the table and its indexes, not counting those strings.
+/// The approximate bytes that a row takes in the table and its indexes, not counting the
+/// visitor-controlled strings.
 const ROW_OVERHEAD: usize = 200;
 
 db::id!(
@@ -56,11 +57,11 @@ impl Click {
     }
 }
 
-/// A selection of links whose clicks a query covers.
+/// The links whose clicks a query covers.
 pub(crate) enum Source {
     All,
-    /// All existing links. Unlike `All`, this excludes orphan visits, and the clicks of deleted
-    /// links that have not been cleaned up yet.
+    /// All existing links. Unlike `All`, this excludes visits that matched no link (orphan visits),
+    /// and the clicks that deleted links have left behind until the next cleanup.
     AllLinks,
     Link(LinkId),
     AnyOf(Vec<LinkId>),
@@ -79,7 +80,7 @@ impl Source {
     }
 }
 
-/// Stores clicks, except those that are stored already and those of deleted links.
+/// Stores clicks. Skips a click if it is already stored, or if its link has been deleted.
 pub(crate) async fn insert(tx: &mut Tx, clicks: impl IntoIterator<Item = &Click>) -> Result<()> {
     let rows = db::rows(clicks.into_iter().map(|click| {
         let Click { id, link, domain, at, url, agent, network, referrer } = click;
@@ -117,8 +118,8 @@ pub(crate) async fn count(db: &Db, source: &Source, scope: &Scope) -> Result<i64
     db.one(query).await
 }
 
-/// Returns the time of the most recent click that is not among the `newest` most recent ones, or
-/// `None` if there are not that many.
+/// Skips the `newest` most recent clicks, and returns the time of the next one, or `None` if there
+/// are no more.
 pub(crate) async fn time_after_newest(
     db: &Db,
     source: &Source,

@@ -6,11 +6,12 @@ use common::db::{Db, sql};
 
 use super::Result;
 
-/// Returns the secret for the current epoch. If there is none yet, the first node to get here
-/// stores its `proposal` as the secret.
+/// Returns the secret for the database's current epoch, which changes when a backup is restored. If
+/// there is no secret yet, the first node to get here stores its `proposal` as the secret.
 pub(crate) async fn secret(db: &Db, proposal: &str) -> Result<String> {
-    // Secrets are stored under their epoch. Older versions stored a single secret under the name
-    // `codes`, which we do not reuse, because such a database may be a restored backup.
+    // Each secret is stored with its epoch as the name. Older versions of the shortener stored a
+    // single secret under the name `codes`. We do not reuse that secret, because its database may
+    // have been restored from a backup.
     let epoch = db.identity().epoch;
 
     // Try a read before writing, so that a node can still start when the disk is full.

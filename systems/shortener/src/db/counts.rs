@@ -1,4 +1,4 @@
-//! The click counts, in the `click_counts` table. They also include the clicks whose details were
+//! The click counts, in the `click_counts` table. A click is counted here even if its details were
 //! not stored.
 //!
 //! Inserts skip links that have been deleted in the meantime, because nothing would ever clean up
@@ -32,7 +32,7 @@ impl Minute {
 }
 
 /// An increment of a link's count for one minute. It may be retried with the same `id`, but only
-/// before the next increment for that link and minute.
+/// before the same process sends its next increment for that link and minute.
 pub(crate) struct Increment<'a> {
     pub(crate) id: u64,
     pub(crate) link: &'a LinkId,

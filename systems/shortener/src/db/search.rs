@@ -1,4 +1,5 @@
-//! Lists of links for the team, with the number of their clicks.
+//! The queries that list and search links for callers with the API key. Each link comes with its
+//! click count.
 
 use std::collections::BTreeSet;
 

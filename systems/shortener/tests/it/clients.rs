@@ -16,7 +16,7 @@ fn shlinks_web_interface_creates_edits_and_deletes_a_link() {
 }
 
 #[test]
-fn on_plain_http_the_team_manages_links_and_other_sites_cannot() {
+fn over_plain_http_the_team_can_manage_links_but_cross_site_requests_cannot() {
     let node = Program::start(PROGRAM, &Data::new(), &["--api-key", "secret", "--limit", "2/h"]);
     client("shortener-team.mjs", &[&node.url(""), "secret"]);
 }
@@ -28,7 +28,7 @@ async fn a_browser_shortens_a_link_and_shows_its_clicks() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_clients_also_work_through_the_gateway() {
+async fn the_shlink_and_browser_clients_also_work_through_the_gateway() {
     let node = start(&Data::new(), &["--api-key", "secret"]);
     let config = format!(
         "listen = \"127.0.0.1:0\"\nconsole.listen = \"127.0.0.1:0\"\nlimit.rate = \"1000/s\"\n\

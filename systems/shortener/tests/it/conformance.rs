@@ -29,9 +29,9 @@ impl System for Shortener {
     fn describe(&self) -> Description {
         let mut description = Description::new(PROGRAM, env!("CARGO_MANIFEST_DIR"), 7100)
             .options(&["--api-key", KEY])
-            // Expect a response within 20 s, since database calls time out after 15 s. With the
-            // server's own timeout of 30 s, the suite would not notice a statement that has no
-            // deadline.
+            // Expect a response within 20 s, since database calls time out after 15 s. If the suite
+            // allowed the full 30 s of the server's request timeout, it would not notice an SQL
+            // statement that has no timeout.
             .deadline(Duration::from_secs(20))
             .routes(conformance::monitoring_routes())
             .routes(public_routes())
@@ -147,8 +147,8 @@ fn team_routes() -> Vec<Route> {
 
     let mut routes = Vec::from(requests.map(Route::operator));
     routes.push(Route::operator("GET /rest/v3/mercure-info").status(501));
-    // The team has no storage quota, so allow for what its rate limit lets it store during an
-    // attack.
+    // The team's API key has no storage quota, so allow as many bytes as the rate limit lets the
+    // team store during an attack.
     let create = Request::new("POST /rest/v3/short-urls").json(&link);
     routes.push(Route::operator(create).quota(50_000_000));
     routes

@@ -1,5 +1,6 @@
-//! The database loses its newest links in a restore or a failover, and its counter goes back.
-//! Ada has already shared those links, so their codes must not lead to the links that Eve creates.
+//! Tests in which a restore or a failover loses the database's newest links, and sets the counter
+//! for codes back. Ada has already shared the lost links, so their codes must not lead to the links
+//! that Eve creates afterward.
 
 use std::{env, fs};
 
@@ -12,7 +13,7 @@ use crate::{PROGRAM, api, client, code, database, example, open, start};
 /// The number of links that each user creates.
 const LINKS: usize = 10;
 
-/// Creates links whose target names the user, and returns their codes.
+/// Creates `LINKS` links to a URL that contains the user's name, and returns their codes.
 async fn create_links(node: &Program, user: &str) -> Vec<String> {
     let mut codes = Vec::new();
     for _ in 0..LINKS {
@@ -21,7 +22,7 @@ async fn create_links(node: &Program, user: &str) -> Vec<String> {
     codes
 }
 
-/// Returns how many of the codes lead to the target of a user.
+/// Returns how many of the codes redirect to the example URL of `user`.
 async fn leading_to(node: &Program, codes: &[String], user: &str) -> usize {
     let mut count = 0;
     for code in codes {
@@ -31,7 +32,7 @@ async fn leading_to(node: &Program, codes: &[String], user: &str) -> usize {
     count
 }
 
-/// Lets Eve create links, and returns how many of the lost codes then lead to her target.
+/// Lets Eve create links, and returns how many of the lost codes then redirect to her URL.
 async fn misdirected(node: &Program, lost: &[String]) -> usize {
     create_links(node, "eve").await;
     leading_to(node, lost, "eve").await
@@ -78,8 +79,9 @@ async fn upgrading_a_database_or_its_backup_keeps_links_and_reuses_no_code() {
     let data = Data::new();
     let kept = create_links(&start(&data, &[]), "bob").await;
 
-    // Imitate an older version, which had one secret for all epochs, by renaming the secret to its
-    // old name. The running node has already read the secret, so it keeps using it.
+    // Imitate an older version, which had one secret for all epochs, by renaming the secret to
+    // `codes`, as that version called it. The running node has already read the secret, and is not
+    // affected.
     let old_node = start(&data, &[]);
     database(&data).await.execute(sql!("update secrets set name = 'codes'")).await.unwrap();
     let restored = restored_backup(&data);
@@ -93,8 +95,8 @@ async fn upgrading_a_database_or_its_backup_keeps_links_and_reuses_no_code() {
     }
 }
 
-/// Resets the counter, so that the next node generates the earlier codes again. Real collisions,
-/// between codes of different secrets, are too rare to test.
+/// Resets the counter, so that the next node generates the earlier codes again. In production,
+/// codes only collide if they were generated with different secrets, which is too rare to test.
 async fn force_collisions(data: &Data) {
     database(data).await.execute(sql!("delete from ranges")).await.unwrap();
 }
@@ -113,7 +115,7 @@ async fn a_generated_code_that_belongs_to_an_older_link_is_skipped() {
 }
 
 #[tokio::test]
-async fn a_generated_code_on_another_domain_hides_no_link_of_the_default_domain() {
+async fn a_code_generated_for_another_domain_does_not_shadow_a_default_domain_link() {
     let data = Data::new();
     let older = code(&start(&data, &[]), example("bob")).await;
     force_collisions(&data).await;
@@ -127,7 +129,7 @@ async fn a_generated_code_on_another_domain_hides_no_link_of_the_default_domain(
 }
 
 #[tokio::test]
-async fn a_plain_copy_reuses_lost_codes_unless_it_gets_a_new_epoch() {
+async fn a_database_restored_by_file_copy_reuses_lost_codes_unless_given_a_new_epoch() {
     let data = Data::local();
     start(&data, &[]).stop();
     let control = plain_copy(&data);
@@ -143,9 +145,9 @@ async fn a_plain_copy_reuses_lost_codes_unless_it_gets_a_new_epoch() {
 /// What users see after a failover.
 #[derive(Debug, PartialEq)]
 struct Outcome {
-    /// The number of Ada's lost links that lead to Eve's target.
+    /// The number of Ada's lost links that now redirect to Eve's URL.
     misdirected: usize,
-    /// Whether Ada gets a link to her target if she retries a request whose link was lost.
+    /// Whether Ada gets a link to her own URL if she retries a request whose link was lost.
     retry_works: bool,
 }
 
@@ -162,8 +164,8 @@ async fn lose_links(server: &Postgres, repair: impl AsyncFnOnce(&Data)) -> Outco
     let kept = create_links(&start(&data, &[]), "bob").await;
     server.cut_off_standby();
 
-    // Redis is not part of the failover, so it keeps the idempotent response for a link that the
-    // database loses.
+    // Redis is not part of the failover, so it still has the response that is stored under the
+    // idempotency key, although the database loses that link.
     let redis = env::var("TEST_REDIS").expect(".ci/with-servers starts Redis");
     let mut node = start(&data, &["--redis", &redis]);
     let lost = create_links(&node, "ada").await;
@@ -182,7 +184,7 @@ async fn lose_links(server: &Postgres, repair: impl AsyncFnOnce(&Data)) -> Outco
 }
 
 #[tokio::test]
-async fn a_promoted_standby_with_a_new_epoch_gives_out_no_lost_code() {
+async fn a_promoted_standby_with_a_new_epoch_does_not_reuse_the_codes_of_lost_links() {
     let Some(server) = Postgres::start() else { return };
 
     let outcome = lose_links(&server, run_documented_sql).await;
@@ -190,7 +192,7 @@ async fn a_promoted_standby_with_a_new_epoch_gives_out_no_lost_code() {
 }
 
 #[tokio::test]
-async fn a_promoted_standby_without_a_new_epoch_gives_out_the_lost_codes() {
+async fn a_promoted_standby_without_a_new_epoch_reuses_the_codes_of_lost_links() {
     let Some(server) = Postgres::start() else { return };
 
     let outcome = lose_links(&server, async |_| {}).await;

@@ -11,7 +11,7 @@ use crate::{clicks, client, code, database, example, open, start};
 
 /// Two nodes share a database. Both are killed repeatedly while clients create links.
 #[tokio::test(flavor = "multi_thread")]
-async fn kill_9_loses_no_acknowledged_link_and_repeats_no_code() {
+async fn sigkill_loses_no_acknowledged_link_and_causes_no_duplicate_short_code() {
     let data = Data::new();
     let mut nodes = [start(&data, &[]), start(&data, &[])];
     let addresses = nodes.each_ref().map(|node| node.url("/shorten"));
@@ -61,10 +61,10 @@ async fn kill_9_loses_no_acknowledged_link_and_repeats_no_code() {
     }
 }
 
-/// This test needs Redis. Without it, other nodes only notice a change when the TTL of a minute
-/// expires.
+/// This test needs Redis. Without it, other nodes only notice a change when their cache entries
+/// expire after a minute.
 #[tokio::test]
-async fn all_nodes_notice_a_change_before_the_ttl_ends() {
+async fn with_redis_other_nodes_see_a_new_or_deleted_alias_before_the_cache_ttl_ends() {
     let data = Data::new();
     if !data.options().contains(&"--redis".to_owned()) {
         return testing::skip("not without Redis");
@@ -132,8 +132,8 @@ async fn a_cached_link_keeps_redirecting_while_the_database_is_down() {
     }
 }
 
-/// While the database is down, an expired "not found" entry must give 503 instead of 404, because
-/// another node may have created the link since it was cached.
+/// While the database is down, an expired "not found" cache entry must give 503 instead of 404,
+/// because another node may have created the link in the meantime.
 #[tokio::test]
 async fn an_unknown_code_gets_503_instead_of_404_while_the_database_is_down() {
     let data = Data::new();
@@ -160,8 +160,8 @@ async fn clicks_survive_an_outage_of_the_database() {
     let code = code(&node, example("")).await;
     let db = database(&data).await;
 
-    // Break only the `clicks` table. Each batch then fails after it has updated the counts, so it
-    // has to be rolled back, or the retries would count clicks twice.
+    // Break only the `clicks` table. Each batch of clicks then fails after it has updated the
+    // counts. Unless the batch is rolled back, its retry counts the clicks twice.
     db.execute(sql!("alter table clicks rename to lost")).await.unwrap();
     for _ in 0..30 {
         assert_eq!(open(&node, &code).await.0, 302);

@@ -52,7 +52,7 @@ async fn shorten_both(node: &Program) -> [u16; 2] {
 }
 
 #[tokio::test]
-async fn a_failure_before_the_commit_frees_the_key() {
+async fn a_failure_before_the_commit_frees_the_idempotency_key() {
     let data = Data::new();
     let node = start(&data, &[]);
     let db = database(&data).await;
@@ -68,7 +68,7 @@ async fn a_failure_before_the_commit_frees_the_key() {
 }
 
 #[tokio::test]
-async fn after_a_failed_commit_retries_with_the_same_key_get_409() {
+async fn after_a_failed_commit_retries_with_the_same_idempotency_key_get_409() {
     let data = Data::local();
     let node = start(&data, &[]);
     let db = database(&data).await;

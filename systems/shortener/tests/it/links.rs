@@ -7,7 +7,7 @@ use testing::{Data, until};
 use crate::{clicks, client, code, example, open, shorten, start};
 
 #[tokio::test]
-async fn a_code_has_seven_characters_and_redirects() {
+async fn a_short_code_has_seven_characters_and_redirects_to_the_target_url() {
     let node = start(&Data::new(), &[]);
     let first = code(&node, example("a")).await;
     let second = code(&node, example("b")).await;
@@ -36,7 +36,7 @@ async fn a_new_alias_works_immediately_and_cannot_be_taken_again() {
 }
 
 #[tokio::test]
-async fn an_expired_link_is_gone_and_only_the_team_can_use_its_code_again() {
+async fn an_expired_link_returns_410_and_reusing_its_code_needs_the_api_key() {
     let node = start(&Data::new(), &["--api-key", "secret"]);
     let url = "https://example.com/";
     let start = Instant::now();
@@ -66,8 +66,8 @@ async fn query_parameters_are_forwarded_but_never_override_the_targets_own() {
     let node = start(&Data::new(), &[]);
     let pay = code(&node, example("?sign=a%20b&pay_to=alice#top")).await;
 
-    // PHP, Express, or ASP.NET would read each of these spellings as `pay_to`. In the patterns, `@`
-    // stands for the name.
+    // PHP, Express, or ASP.NET would read each of these spellings as `pay_to`. In `patterns`, `@`
+    // is replaced by each of the `names`.
     let names = ["pay_to", "PAY_TO", "pay_t%6F", "pay.to", "pay+to"];
     let patterns = ["@", "@[]", "@%5Bx%5D", "+@", "y=1;@", "@%00x", "[@]", "[@][x]"];
     let spellings = names.iter().flat_map(|name| patterns.map(|it| it.replace('@', name)));
@@ -111,7 +111,7 @@ async fn invalid_links_are_refused_with_a_reason() {
 }
 
 #[tokio::test]
-async fn visitors_of_a_missing_link_see_a_page() {
+async fn a_browser_gets_an_html_404_page_for_a_missing_link() {
     let node = start(&Data::new(), &[]);
     let visit = client().get(node.url("/unknown")).header("accept", "text/html,*/*;q=0.8");
     let response = visit.send().await.unwrap();
@@ -184,7 +184,7 @@ async fn creating_links_is_rate_limited() {
 }
 
 #[tokio::test]
-async fn a_new_link_does_not_inherit_clicks() {
+async fn a_link_that_reuses_a_deleted_alias_does_not_inherit_the_old_clicks() {
     let node = start(&Data::new(), &["--api-key", "secret"]);
     let link = json!({ "url": "https://example.com/", "alias": "sale" });
     code(&node, link.clone()).await;
@@ -204,7 +204,7 @@ async fn a_new_link_does_not_inherit_clicks() {
 }
 
 #[tokio::test]
-async fn short_urls_can_share_a_domain_with_a_site() {
+async fn with_a_path_in_the_public_url_other_pages_of_that_domain_can_be_shortened() {
     let node = start(&Data::new(), &["--public-url", "https://example.com/s/"]);
     let response = shorten(&node, example("page")).await;
     assert_eq!(response.status(), 201);

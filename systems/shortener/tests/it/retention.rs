@@ -10,7 +10,7 @@ async fn count(db: &Db, query: &'static str) -> i64 {
 }
 
 #[tokio::test]
-async fn a_flood_is_fully_counted_but_its_details_are_limited_per_client() {
+async fn a_flood_of_clicks_is_fully_counted_but_stored_details_are_limited_per_client() {
     let data = Data::new();
     let options = ["--api-key", "secret", "--trust", "127.0.0.1"];
     let node = start(&data, &options);
@@ -33,7 +33,7 @@ async fn a_flood_is_fully_counted_but_its_details_are_limited_per_client() {
 
     let db = database(&data).await;
     let bytes = count(&db, "select sum(length(url || agent || referrer)) from clicks").await;
-    // The flooding client's details are limited to about 256 KiB.
+    // Only about 256 KiB of URLs, user agents, and referrers are stored for the flooding client.
     assert!((200_000..300_000).contains(&bytes), "{bytes}");
     assert_eq!(count(&db, "select count(*) from clicks where agent = 'neighbor'").await, 1);
 
@@ -50,8 +50,9 @@ async fn old_click_details_are_deleted_and_old_counts_are_rolled_up() {
     let code = code(&node, example("")).await;
     node.stop();
 
-    // Insert 7,500 orphan visits at the times 1 to 7,500, followed by 2,500 clicks on the link.
-    // Also insert 2,500 old count rows with 2 clicks each, for a total of 5,000.
+    // Insert 7,500 orphan visits (visits that matched no link) at the times 1 to 7,500, followed by
+    // 2,500 clicks on the link. Also insert 2,500 old rows into `click_counts`, with 2 clicks each,
+    // for a total of 5,000.
     let db = database(&data).await;
     for insert in [
         "insert into clicks(id, link, at, agent, network, referrer)
@@ -67,8 +68,9 @@ async fn old_click_details_are_deleted_and_old_counts_are_rolled_up() {
         db.execute(query).await.unwrap();
     }
 
-    // At first, only the limit of 5,000 orphan visits applies. Then `--keep-clicks 100` leaves the
-    // newest 100 of all 10,000 rows.
+    // In the first run, only the limit of 5,000 orphan visits applies, so the oldest 2,500 rows are
+    // deleted. In the second, `--keep-clicks 100` leaves the newest 100 of the original 10,000
+    // rows.
     for (keep, oldest) in [("1000000", 2_501), ("100", 9_901)] {
         let node = start(&data, &["--keep-clicks", keep]);
         until("the old rows are gone", async || {
@@ -98,7 +100,7 @@ async fn max_public_links_holds_after_a_restart_and_exempts_the_team() {
 }
 
 #[tokio::test]
-async fn expired_anonymous_links_free_capacity() {
+async fn expired_anonymous_links_stop_counting_against_max_public_links() {
     let data = Data::new();
     let options = ["--max-public-links", "2"];
     let node = start(&data, &options);

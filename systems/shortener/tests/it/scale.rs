@@ -41,7 +41,7 @@ async fn redirects_take_less_than_100_ms_while_links_are_created() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn many_clients_create_links_in_one_file() {
+async fn concurrent_clients_create_links_in_one_sqlite_file_without_failures() {
     let data = Data::local();
     let node = start(&data, &[]);
 
@@ -56,8 +56,9 @@ async fn many_clients_create_links_in_one_file() {
     assert_eq!(links.failures, 0);
 }
 
-/// Runs a load, and measures it. Afterward, waits until the node is idle, so that the CPU time
-/// includes storing the queued clicks.
+/// Sends the requests that `request` generates to the node, and measures the node's performance.
+/// Afterward, waits until the node is idle, so that the CPU time includes storing the queued
+/// clicks.
 async fn measure(
     node: &Program,
     request: impl Fn(usize) -> (&'static str, String, String) + Sync,

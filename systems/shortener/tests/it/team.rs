@@ -7,9 +7,9 @@ use testing::{Data, Program, status, until};
 use crate::{PROGRAM, api, client, example, open, shorten, start};
 
 #[tokio::test]
-async fn a_private_service_redirects_strangers_but_refuses_their_links_and_statistics() {
-    // Allow only one link per hour. The team can still create two from the same address as the
-    // stranger, because the limit does not apply to it.
+async fn a_private_service_needs_the_api_key_for_new_links_and_statistics_but_not_redirects() {
+    // Allow only one link per hour. The limit does not apply to requests with the API key, so they
+    // can still create two links from the stranger's address.
     let options = ["--private", "--api-key", "secret", "--limit", "1/h"];
     let node = Program::start(PROGRAM, &Data::new(), &options);
     assert_eq!(shorten(&node, example("")).await.status(), 401);
@@ -25,14 +25,15 @@ async fn a_private_service_redirects_strangers_but_refuses_their_links_and_stati
 }
 
 #[tokio::test]
-async fn a_wrong_key_creates_no_anonymous_link() {
+async fn a_wrong_api_key_is_rejected_instead_of_treated_as_anonymous() {
     for options in [&["--api-key", "secret"][..], &[]] {
         let node = start(&Data::new(), options);
         let link = json!({ "url": "https://example.com/", "alias": "sale" });
         let create = |key| client().post(node.url("/shorten")).header("x-api-key", key).json(&link);
 
         assert_eq!(status(create("former")).await, 401);
-        // An empty key counts as no key, because that is what the home page sends.
+        // An empty key counts as no key, because the home page sends an empty key for anonymous
+        // visitors.
         assert_eq!(status(create("")).await, 201);
     }
 }
@@ -59,7 +60,7 @@ async fn guessing_the_api_key_locks_out_only_the_guessing_address() {
 }
 
 #[tokio::test]
-async fn strangers_can_neither_take_nor_read_an_expired_link_of_the_team() {
+async fn anonymous_users_cannot_take_over_an_expired_api_link_or_see_its_target() {
     let node = start(&Data::new(), &["--api-key", "secret"]);
     let url = "https://example.com/";
     let link =
@@ -73,7 +74,7 @@ async fn strangers_can_neither_take_nor_read_an_expired_link_of_the_team() {
 }
 
 #[tokio::test]
-async fn an_alias_and_a_visit_limit_hold_for_all_nodes_and_for_bots() {
+async fn alias_uniqueness_and_visit_limits_hold_across_nodes_and_bot_visits_count() {
     let data = Data::new();
     let nodes = [(); 2].map(|()| start(&data, &["--api-key", "secret"]));
     let link = json!({ "longUrl": "https://example.com/", "customSlug": "gift", "maxVisits": 3 });
@@ -92,7 +93,7 @@ async fn an_alias_and_a_visit_limit_hold_for_all_nodes_and_for_bots() {
 }
 
 #[tokio::test]
-async fn every_answer_under_rest_is_json() {
+async fn rest_api_responses_are_json_even_for_unknown_paths_and_invalid_requests() {
     let node = start(&Data::new(), &["--api-key", "secret"]);
     for (method, path, expected) in [
         ("GET", "../health", 200),
@@ -117,7 +118,7 @@ async fn every_answer_under_rest_is_json() {
 }
 
 #[tokio::test]
-async fn a_stranger_cannot_plant_a_link_for_the_team_or_revive_one_that_it_ended() {
+async fn find_if_exists_skips_anonymous_links_and_anonymous_users_cannot_undo_an_api_expiry() {
     let node = start(&Data::new(), &["--api-key", "secret"]);
     let bait = json!({ "url": "https://example.com/", "alias": "bait", "expires_in": 3600 });
     assert_eq!(shorten(&node, bait.clone()).await.status(), 201);
@@ -132,7 +133,7 @@ async fn a_stranger_cannot_plant_a_link_for_the_team_or_revive_one_that_it_ended
 }
 
 #[tokio::test]
-async fn the_statistics_do_not_reveal_a_target_that_a_rule_hides() {
+async fn link_statistics_hide_the_target_url_if_a_redirect_rule_overrides_the_target() {
     let node = start(&Data::new(), &["--api-key", "secret"]);
     shorten(&node, json!({ "url": "https://example.com/secret", "alias": "new" })).await;
     let early = json!({ "type": "before-date", "matchValue": "2999-01-01T00:00:00Z" });
@@ -159,7 +160,7 @@ async fn each_spelling_of_a_host_reaches_the_links_of_its_domain() {
 }
 
 #[test]
-fn the_help_names_the_directory_and_the_variables_but_prints_no_password() {
+fn the_help_shows_the_data_directory_and_environment_variables_but_no_password() {
     let variables = ["SHORTENER_STORE", "SHORTENER_REDIS", "API_KEY"];
     let mut command = Command::new(PROGRAM);
     command.arg("--help").envs(variables.map(|name| (name, "redis://user:hunter2@host")));

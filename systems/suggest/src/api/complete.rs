@@ -27,8 +27,8 @@ pub(super) struct Typed {
     recent: Vec<String>,
 }
 
-/// Returns suggestions to the search box script. It is a `POST` with the earlier searches in the
-/// body, so that proxies do not log them.
+/// Returns suggestions to the search box script. The request is a `POST` with the user's earlier
+/// searches in the body, so that proxies do not log those searches.
 pub(super) async fn for_widget(app: State<Arc<App>>, body: Bytes) -> Result<Json<Value>, Problem> {
     let Typed { q, mut recent } = super::parse(&body)?;
     recent.truncate(MAX_RECENT);

@@ -9,12 +9,12 @@ use http::request::Parts;
 use voussoir::breaker::Bulkhead;
 use voussoir::tower::{BulkheadLayer, TimeoutLayer};
 
-/// The number of clients that can use their whole share at the same time. Admitting more would only
-/// make them wait for the CPU or the database.
+/// The number of clients that can each run their maximum number of concurrent requests at the same
+/// time. Further requests would only wait for the CPU or the database.
 const CLIENTS: u32 = 32;
 
-/// The length of the bulkhead's queue. Requests that arrive together all count as concurrent, so
-/// the queue has room for as many as the server keeps open by default.
+/// The length of the bulkhead's queue. Even short requests need a place in the queue if they arrive
+/// at the same moment, so it has room for as many requests as the server keeps open by default.
 const QUEUE: u32 = 4096;
 
 /// How long a request waits for a permit. It is long enough to outlast a disk stall. After a longer
@@ -25,8 +25,9 @@ const MAX_WAIT: Duration = Duration::from_secs(5);
 /// statement, so that the database's more specific error comes first.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Returns a new bulkhead with a share for each client, and behind it a timeout that bounds how
-/// long a permit is held.
+/// Returns a bulkhead layer that limits concurrent requests, in total and (unless client limits are
+/// off) per client. Also returns a timeout layer to put behind it, which bounds how long a request
+/// holds its permit.
 pub(super) fn layers(options: &ServerOptions) -> (BulkheadLayer, TimeoutLayer) {
     let share = u32::from(options.client_requests);
     let bulkhead = Bulkhead::builder(CLIENTS * share).queue(QUEUE, MAX_WAIT);
@@ -58,7 +59,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn a_client_whose_requests_hang_holds_only_its_share_until_the_timeout() {
+    async fn one_clients_hanging_requests_time_out_or_are_shed_and_do_not_block_other_clients() {
         let app = Router::new()
             .route("/hang", get(pending::<()>))
             .route("/", get(async || ()))

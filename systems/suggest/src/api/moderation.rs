@@ -1,4 +1,5 @@
-//! The operator's commands. Each takes its text in the request body, so that proxies do not log it.
+//! The operator's commands. A command that needs a text, such as a phrase, takes it in the request
+//! body, so that proxies do not log the text.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,7 +18,8 @@ use super::{MAX_BODY, pages};
 use crate::app::App;
 use crate::{db, text};
 
-/// The cost of a command, which is high because a command builds a new index or reads many rows.
+/// How many tokens a command takes from its client's rate limit. The number is high because a
+/// command builds a new index or reads many rows.
 const COST: u32 = 10;
 
 /// The timeout for `/erase`, which is long because erasing a user reads all searches.
@@ -52,8 +54,8 @@ async fn authorize(
         return Err(Problem::new(StatusCode::FORBIDDEN, "suggest:wrong-key", detail));
     }
 
-    // Let commands use the disk's reserve, because an operator must be able to block and erase when
-    // the disk is almost full.
+    // Let commands use the reserved disk space, because an operator must be able to block and erase
+    // phrases even when the disk is almost full.
     Ok(disk::with_reserve(next.run(request)).await)
 }
 
@@ -100,8 +102,8 @@ async fn finish(app: &App, is_changed: bool) -> Answer {
     let caught_up = app.refresh.catch_up().await;
     db::truncate_log(&app.db).await?;
 
-    // Pass the cause on to the operator. It could be an invalid line in the `--words` file, for
-    // example.
+    // Show the operator why this node could not apply the command. The cause could be an invalid
+    // line in the `--words` file, for example.
     caught_up.map_err(|error| {
         Problem::new(StatusCode::SERVICE_UNAVAILABLE, "suggest:incomplete", error.to_string())
     })?;

@@ -1,5 +1,5 @@
-//! The two ways in which a search arrives: the script reports it, or a user types it into the
-//! address bar.
+//! The two ways in which a search arrives: the search box script reports it, or a user types it
+//! into the browser's address bar.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,8 +25,8 @@ pub(super) struct Search {
     q: String,
     /// Whether the user has picked a suggestion.
     picked: bool,
-    /// The user's cookie. It is sent in the body, because it belongs to the website, and browsers
-    /// would not send it to our host.
+    /// The user's cookie. The script sends it in the body, because the cookie belongs to the
+    /// website that embeds the search box, so browsers would not send it to our host.
     user: String,
 }
 
@@ -58,8 +58,8 @@ pub(super) async fn results(
     headers: HeaderMap,
     Query(search): Query<Search>,
 ) -> Page {
-    // Count only searches that were typed into the address bar. Otherwise, any page could inflate a
-    // phrase by making its visitors send this `GET`.
+    // Count only searches that were typed into the address bar. Otherwise, any website could make a
+    // phrase look popular by having its visitors send this `GET`.
     let is_typed = headers.get("sec-fetch-site").is_some_and(|site| site == "none");
     if method == Method::GET && is_typed && !bots::is_automatic(&headers) {
         let cookie = client.cookie("suggest").unwrap_or_default();

@@ -9,13 +9,13 @@ pub(crate) async fn all(db: &Db) -> Result<Vec<Block>> {
     db.all(sql!("select form, length from blocks")).await
 }
 
-/// Adds a block, and returns whether it is new.
+/// Blocks a phrase. Returns `false` if it was already blocked.
 pub(crate) async fn add(db: &Db, Block { form, length }: Block) -> Result<bool> {
     let insert = "insert into blocks(form, length) values (:form, :length) on conflict do nothing";
     change(db, sql!(insert, form, length)).await
 }
 
-/// Removes a block, and returns whether it existed.
+/// Unblocks a phrase. Returns `false` if it was not blocked.
 pub(crate) async fn remove(db: &Db, Block { form, .. }: Block) -> Result<bool> {
     change(db, sql!("delete from blocks where form = :form", form)).await
 }

@@ -10,8 +10,8 @@ use crate::secret::PhraseId;
 /// The weight of a search that a user has typed.
 pub(crate) const TYPED: u32 = 1_000;
 
-/// The weight of a search that a user has picked from the suggestions. If it counted fully, a
-/// phrase would stay popular because it is suggested (a feedback loop).
+/// The weight of a search that a user has picked from the suggestions. If such a search counted as
+/// much as a typed one, a phrase would stay popular just because it is suggested (a feedback loop).
 const PICKED: u32 = 100;
 
 /// The number of phrases that one call of [`popularity`] reads. Each phrase yields a row for every
@@ -22,7 +22,8 @@ const PAGE: u32 = 250;
 pub(crate) struct PhraseTotal {
     pub(crate) text: String,
     pub(crate) total: u64,
-    /// The version of the operator's commands at the time when this total was read.
+    /// The version in the `state` table, which identifies the operator's latest command, at the
+    /// time when this total was read.
     pub(crate) version: Version,
 }
 
@@ -32,8 +33,8 @@ pub(crate) struct Popularity {
     pub(crate) phrase: PhraseId,
     pub(crate) text: String,
     pub(crate) total: u64,
-    /// The start of each hour in milliseconds since 1970, and the sum of the weights of its
-    /// searches.
+    /// For each hour, its start in milliseconds since 1970, and the total weight of the phrase's
+    /// searches in that hour.
     pub(crate) hours: Vec<(i64, u64)>,
 }
 
@@ -62,7 +63,7 @@ pub(crate) async fn publish(
     text: &str,
     min_users: u32,
 ) -> Result<Option<PhraseTotal>> {
-    // `case` avoids counting the users of a phrase that is already public.
+    // The SQL `case` expression avoids counting the users of a phrase that is already public.
     let mut upsert = sql!(
         "insert into phrases(phrase, text, total, changed_at)
          select :phrase, :text, :weight, now_ms()
@@ -88,8 +89,8 @@ pub(crate) async fn changed(db: &Db, since: i64) -> Result<Vec<PhraseTotal>> {
     db.all(sql!(select, since)).await
 }
 
-/// Returns a page of phrases with their searches per hour, in the order of their ids, beginning
-/// with `first`.
+/// Returns a page of phrases in the order of their ids, starting at the id `first`. Each phrase
+/// comes with the weight of its searches per hour.
 pub(crate) async fn popularity(db: &Db, first: PhraseId) -> Result<Vec<Popularity>> {
     let select = sql!(
         "select page.phrase, text, total, hour,

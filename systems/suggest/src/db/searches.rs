@@ -81,7 +81,8 @@ pub(crate) async fn count(db: &Db) -> Result<u64> {
     bulk(db).one(sql!("select count(*) from searches")).await
 }
 
-/// Returns the searches that follow a key, ordered by phrase (keyset pagination).
+/// Returns up to [`BATCH`] searches whose primary key is greater than `after`, in key order (keyset
+/// pagination).
 pub(crate) async fn page(db: &Db, after: RowKey) -> Result<Vec<StoredSearch>> {
     let RowKey { phrase, address, hour } = after;
     db.all(sql!(
@@ -96,7 +97,7 @@ pub(crate) async fn page(db: &Db, after: RowKey) -> Result<Vec<StoredSearch>> {
     .await
 }
 
-/// Returns any stored phrase that has this normalized form.
+/// Returns one of the stored phrases that have this normalized form, if there are any.
 pub(crate) async fn any_spelling(db: &Db, form: FormId) -> Result<Option<PhraseId>> {
     db.optional(sql!("select phrase from searches where form = :form limit 1", form)).await
 }

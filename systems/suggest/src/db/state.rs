@@ -7,7 +7,8 @@ use super::Result;
 const DAY: i64 = 86_400_000;
 
 db::id!(
-    /// A number that an operator's command increases to make all nodes apply it.
+    /// A counter that is increased after an operator's command. When a node sees a new value, it
+    /// reloads the blocklist and builds a new index.
     pub(crate) Version
 );
 
@@ -27,8 +28,8 @@ pub(crate) async fn raise_version(tx: &mut Tx) -> Result<()> {
 
 /// Claims the daily deletion of expired searches. Returns `true` for only one node per day.
 pub(crate) async fn claim_daily_expiry(db: &Db, now: i64) -> Result<bool> {
-    // If the stored time is in the future, reset it to now. Otherwise, nothing would expire until
-    // that time.
+    // If the time of the last deletion is in the future, reset it to now. Otherwise, no searches
+    // would be deleted until that time.
     db.execute(sql!("update state set expired_at = :now where expired_at > :now", now)).await?;
 
     let claim = "update state set expired_at = :now where expired_at <= :yesterday";

@@ -27,7 +27,7 @@ async fn a_users_recent_searches_rank_higher() {
 }
 
 #[tokio::test]
-async fn new_searches_move_a_phrase_up_immediately() {
+async fn new_searches_raise_the_rank_of_a_phrase_immediately() {
     let node = start(&Data::new(), &["--min-users", "2"]);
     users_search(&node, 0..1, "quokka news").await;
     assert_eq!(suggest(&node, "quokka").await, Vec::<String>::new());
@@ -49,7 +49,7 @@ async fn searches_that_differ_only_in_invisible_characters_count_as_one_phrase()
 }
 
 #[tokio::test]
-async fn any_text_can_be_searched() {
+async fn empty_long_or_malicious_search_text_causes_no_error() {
     let node = start(&Data::new(), &["--min-users", "1"]);
     for text in [
         "",

@@ -5,13 +5,13 @@ use testing::{Data, client};
 use crate::{KEY, PROGRAM, start};
 
 #[tokio::test]
-async fn a_browser_completes_as_you_type() {
+async fn a_browser_shows_suggestions_as_you_type() {
     let node = start(&Data::new(), &[]);
     client("suggest.mjs", &[&node.url("/")]);
 }
 
 #[tokio::test]
-async fn the_description_and_the_answers_follow_opensearch() {
+async fn the_description_document_and_suggestions_follow_the_opensearch_spec() {
     let node = start(&Data::new(), &[]);
     client("opensearch.mjs", &[&node.url("/")]);
 }

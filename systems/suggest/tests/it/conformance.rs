@@ -1,4 +1,5 @@
-//! Describes the routes of `suggest` and its probe to the conformance suite.
+//! Runs the conformance suite against `suggest`. The suite needs a list of the routes, and a probe
+//! that checks whether the system works.
 
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
@@ -33,8 +34,9 @@ impl System for Suggest {
             // With `--min-users 1`, a single attacker can publish phrases, and the probe sees the
             // phrase that it has searched for.
             .options(&["--api-key", KEY, "--min-users", "1"])
-            // The database times out after 15 s, and the server after 30 s. Use a deadline between
-            // the two, so that the server's timeout cannot hide a statement that has none.
+            // Database statements time out after 15 s, and the HTTP server after 30 s. Use a
+            // deadline between the two, so that a statement without a timeout fails the test before
+            // the server's timeout can hide the problem.
             .deadline(Duration::from_secs(20))
             .routes(conformance::monitoring_routes())
             .routes(public_routes())
@@ -57,7 +59,8 @@ impl System for Suggest {
         Ok(())
     }
 
-    /// Searches for a new phrase, and types it until another node suggests it.
+    /// Searches for a new phrase, and then requests completions from another node until that node
+    /// suggests the phrase.
     async fn probe(&self, client: &Client) -> Result {
         static NEXT: AtomicU32 = AtomicU32::new(0);
         let number = NEXT.fetch_add(1, Ordering::Relaxed);
@@ -79,8 +82,8 @@ impl System for Suggest {
         }
     }
 
-    /// Switches to a wrong key. The key is set by an option, so a revoked key is simply one that
-    /// the nodes no longer have.
+    /// Simulates revocation by switching the client to a wrong API key. The nodes get their key
+    /// from `--api-key`, so a revoked key is simply one that they no longer have.
     async fn revoke(&self, mut client: Client) -> Result<Vec<Client>> {
         client.authenticate("authorization", "Bearer the-former-key");
         Ok(vec![client])

@@ -1,5 +1,5 @@
-//! Tests in which PostgreSQL fails over to a standby that is missing a block, so the next block
-//! gets the same version again.
+//! Tests in which PostgreSQL fails over to a standby that is missing the last blocked phrase. The
+//! next phrase to be blocked then reuses the lost one's version number.
 
 use std::time::Duration;
 
@@ -13,8 +13,8 @@ async fn suggests(node: &Program, phrase: &str) -> bool {
     suggest(node, phrase).await.iter().any(|suggestion| suggestion == phrase)
 }
 
-/// Starts a node that suggests [`PHRASE`], and has seen a block of another phrase that never
-/// reaches the standby.
+/// Starts a node that suggests [`PHRASE`]. Then cuts off the standby and blocks another phrase, so
+/// that the node knows of a change that the standby lacks.
 async fn outrun_standby(server: &Postgres, data: &Data) -> Program {
     let node = start(data, &[]);
     users_search(&node, 0..5, PHRASE).await;
@@ -24,11 +24,12 @@ async fn outrun_standby(server: &Postgres, data: &Data) -> Program {
     node
 }
 
-/// Blocks the phrase on another node. Then wakes the frozen node, and waits until it polls again.
+/// Blocks `PHRASE` through a second node. Then resumes the `frozen` node, and waits until it polls
+/// the database again.
 ///
-/// A node that polls between the failover and the block notices that the version has gone back.
-/// Freezing the node makes sure that it misses that moment, as can also happen while it pauses
-/// after an error.
+/// A node that polls after the failover, but before `PHRASE` is blocked, notices that the version
+/// number has decreased. Freezing the node keeps it from polling during that time. In production,
+/// the pause after an error can have the same effect.
 async fn block_and_wake(data: &Data, frozen: &Program) {
     let other = start(data, &[]);
     // Retry, because the frozen node may hold a lock until the database ends its transaction.
@@ -40,7 +41,7 @@ async fn block_and_wake(data: &Data, frozen: &Program) {
 }
 
 #[tokio::test]
-async fn a_restarted_node_applies_the_next_block() {
+async fn after_a_failover_a_restarted_node_hides_the_next_blocked_phrase() {
     let Some(server) = Postgres::start() else { return };
     let data = server.data();
     let mut node = outrun_standby(&server, &data).await;
@@ -56,7 +57,7 @@ async fn a_restarted_node_applies_the_next_block() {
 }
 
 #[tokio::test]
-async fn a_node_that_was_not_restarted_can_miss_the_next_block() {
+async fn after_a_failover_a_node_that_was_not_restarted_can_miss_the_next_blocked_phrase() {
     let Some(server) = Postgres::start() else { return };
     let data = server.data();
     let node = outrun_standby(&server, &data).await;
@@ -65,8 +66,8 @@ async fn a_node_that_was_not_restarted_can_miss_the_next_block() {
     server.fail_over();
     block_and_wake(&data, &node).await;
 
-    // There is nothing to wait for when a poll finds no new block, so sleep longer than the node's
-    // pause of 2 s after an error.
+    // We expect the node to miss the blocked phrase, so there is no event to wait for. Instead,
+    // sleep longer than the 2 s for which the node pauses after an error.
     tokio::time::sleep(Duration::from_secs(3)).await;
     assert!(suggests(&node, PHRASE).await);
 }

@@ -62,7 +62,7 @@ async fn kill_9_loses_no_acknowledged_search() {
 /// Each index contains different phrases than the one before, so a stale response is a wrong
 /// response.
 #[tokio::test(flavor = "multi_thread")]
-async fn new_indexes_and_blocks_cause_no_failed_and_no_stale_response() {
+async fn rebuilding_the_index_and_blocking_phrases_cause_no_failed_or_stale_responses() {
     let data = Data::new();
     let words = data.directory().join("words");
     let write = |version: usize| {

@@ -16,7 +16,7 @@ use reqwest::{Client, RequestBuilder};
 use serde_json::{Value, json};
 use testing::{Data, Program, status};
 
-/// The key of all nodes.
+/// The API key of all nodes.
 const KEY: &str = "a key for all tests";
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_suggest");
@@ -29,8 +29,8 @@ fn start(data: &Data, options: &[&str]) -> Program {
     Program::start(PROGRAM, data, &[&OPTIONS, options].concat())
 }
 
-/// Builds a search request from the address `10.0.0.{user}`. Unless `search` names a cookie, it is
-/// `cookie{user}`.
+/// Builds a search request from the address `10.0.0.{user}`. The cookie is the `user` field of
+/// `search`, which defaults to `cookie{user}`.
 fn search(client: &Client, url: &str, user: usize, mut search: Value) -> RequestBuilder {
     search.as_object_mut().unwrap().entry("user").or_insert(format!("cookie{user}").into());
     client.post(url).json(&search).header("x-forwarded-for", format!("10.0.0.{user}"))
@@ -53,7 +53,7 @@ async fn suggest(node: &Program, typed: &str) -> Vec<String> {
     serde_json::from_value(answer[1].clone()).unwrap()
 }
 
-/// Sends a command, and returns the status.
+/// Posts `phrase` to one of the operator's routes with the API key, and returns the status.
 async fn command(node: &Program, path: &str, phrase: &str) -> u16 {
     status(Client::new().post(node.url(path)).bearer_auth(KEY).body(phrase.to_owned())).await
 }
@@ -78,8 +78,8 @@ async fn searches(data: &Data) -> i64 {
     number(data, sql!("select count(*) from searches")).await
 }
 
-/// Inserts `count` searches by different users in the current hour. Their phrases are spread over
-/// the whole range of ids, and are not public.
+/// Inserts `count` searches by different users in the current hour. The phrase ids are spread over
+/// the whole `i64` range. Each phrase is searched for only once, so it is not public.
 async fn add_rare_searches(data: &Data, count: i64) {
     let insert = sql!(
         "with recursive numbers(n) as

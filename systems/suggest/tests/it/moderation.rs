@@ -10,7 +10,7 @@ use crate::{
 };
 
 #[tokio::test]
-async fn a_block_hides_all_spellings_and_deletes_the_stored_text() {
+async fn blocking_a_phrase_hides_all_spellings_and_deletes_the_stored_text() {
     let data = Data::new();
     let node = start(&data, &["--min-users", "1"]);
     users_search(&node, 0..1, "quokka jane doe").await;
@@ -42,8 +42,8 @@ async fn an_erased_phrase_disappears_from_all_nodes_and_database_files() {
     until("the other node learns", async || suggest(&nodes[1], "quokka").await.len() == 2).await;
 
     assert_eq!(command(&nodes[0], "/erase", "Quokka Secret").await, 200);
-    // The other node may still have the phrase in memory, but a search there must not publish it
-    // again.
+    // The other node may still have the phrase in memory, but a search on that node must not
+    // publish the phrase again.
     users_search(&nodes[1], 9..10, "quokka secret").await;
     assert!(suggest(&nodes[0], "quokka").await.is_empty());
     until("the other node forgets", async || suggest(&nodes[1], "quokka").await.is_empty()).await;
@@ -53,7 +53,7 @@ async fn an_erased_phrase_disappears_from_all_nodes_and_database_files() {
 }
 
 #[tokio::test]
-async fn an_erased_user_no_longer_counts() {
+async fn an_erased_users_searches_no_longer_count_toward_suggestions() {
     let data = Data::new();
     let node = start(&data, &[]);
     for (users, phrase) in [(1, "quokka secret"), (5, "quokka news"), (6, "quokka photos")] {
@@ -113,7 +113,7 @@ async fn a_popular_phrase_is_erased_completely() {
 
 /// A build reads the phrases in pages of 250, so 600 phrases take three pages.
 #[tokio::test]
-async fn a_rebuild_includes_the_phrases_of_every_page() {
+async fn a_rebuild_includes_all_phrases_when_it_reads_them_in_several_batches() {
     let data = Data::new();
     let node = start(&data, &[]);
     add_rare_searches(&data, 600).await;
@@ -122,14 +122,14 @@ async fn a_rebuild_includes_the_phrases_of_every_page() {
     database(&data).await.execute(sql!(publish)).await.unwrap();
     assert_eq!(command(&node, "/rebuild", "").await, 200);
 
-    // Check the first and the last phrase of each page.
+    // Check the first and the last phrase of each page of 250 that the rebuild reads.
     for phrase in [1, 250, 251, 500, 501, 600].map(|form| format!("quokka {}", 1000 + form)) {
         assert_eq!(suggest(&node, &phrase).await[0], phrase);
     }
 }
 
 #[tokio::test]
-async fn guessing_keys_locks_out_only_the_guessing_client() {
+async fn guessing_the_operator_key_locks_out_only_the_guessing_client() {
     let node = start(&Data::local(), &[]);
     let client = Client::new();
     let attempt = |address: &str, key: &str| {

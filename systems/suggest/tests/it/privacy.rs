@@ -24,7 +24,7 @@ async fn a_phrase_is_suggested_only_after_five_users_have_searched_for_it() {
 }
 
 #[tokio::test]
-async fn rare_searches_and_users_are_stored_only_as_hashes() {
+async fn rare_searches_ip_addresses_and_cookies_are_not_stored_in_plain_text() {
     let data = Data::new();
     let node = start(&data, &[]);
     users_search(&node, 0..4, "my password is quokka").await;
@@ -38,7 +38,7 @@ async fn rare_searches_and_users_are_stored_only_as_hashes() {
 }
 
 #[tokio::test]
-async fn a_user_counts_once_an_hour() {
+async fn repeating_a_search_does_not_let_one_user_raise_a_phrases_rank() {
     let node = start(&Data::new(), &[]);
     users_search(&node, 0..12, "quokka news").await;
     users_search(&node, 0..5, "quokka photos").await;
@@ -89,7 +89,7 @@ async fn users_count_as_different_only_if_both_address_and_cookie_differ() {
 }
 
 #[tokio::test]
-async fn email_addresses_and_long_numbers_are_never_published() {
+async fn searches_with_email_addresses_or_long_numbers_are_not_suggested() {
     let node = start(&Data::new(), &["--min-users", "1"]);
     for text in
         ["555 010", "٥٥٥-٠١٠", "jane@corp", "jane＠example.com", "jane @ example.com", "12345"]
@@ -126,7 +126,7 @@ async fn searches_from_bots_prefetches_and_other_sites_are_not_counted() {
 }
 
 #[tokio::test]
-async fn a_blocked_phrase_disappears_immediately() {
+async fn a_blocked_phrase_disappears_from_suggestions_immediately() {
     let data = Data::new();
     let mut node = start(&data, &[]);
     assert_eq!(suggest(&node, "system des").await[0], "system design");
@@ -149,7 +149,7 @@ async fn a_blocked_phrase_disappears_immediately() {
 }
 
 #[tokio::test]
-async fn all_nodes_follow_searches_and_blocks() {
+async fn new_and_blocked_phrases_reach_all_nodes() {
     let data = Data::new();
     let nodes = [(); 2].map(|()| start(&data, &[]));
 

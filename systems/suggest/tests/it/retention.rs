@@ -27,8 +27,8 @@ async fn the_search_limit_of_an_address_applies_across_cookies_and_routes() {
     assert_eq!(searches(&data).await, 4);
 }
 
-/// Nearly all searches are from the same hour, so the test fails if the cutoff can only fall
-/// between whole hours.
+/// Nearly all searches are from the same hour, so the test fails if the deletion of old searches
+/// can only remove whole hours.
 #[tokio::test]
 async fn two_nodes_keep_exactly_the_newest_searches_and_only_their_phrases() {
     let data = Data::new();
@@ -54,7 +54,7 @@ async fn two_nodes_keep_exactly_the_newest_searches_and_only_their_phrases() {
 /// The test restarts the node to make it delete old searches. It uses SQLite, because the fake
 /// clock would not affect PostgreSQL's time.
 #[tokio::test]
-async fn a_wrong_clock_deletes_at_most_a_tenth_per_day_and_favors_no_phrase() {
+async fn a_wrong_clock_deletes_at_most_a_tenth_of_the_searches_daily_and_boosts_no_phrase() {
     let Some(clock) = FakeClock::new("+0") else { return };
     let data = Data::local();
     let mut node = clock.start(PROGRAM, &data, &OPTIONS);
@@ -70,8 +70,8 @@ async fn a_wrong_clock_deletes_at_most_a_tenth_per_day_and_favors_no_phrase() {
     assert_eq!(suggest(&node, "system").await[0], "system design");
     assert_eq!(suggest(&node, "quokka").await, ["quokka"]);
 
-    // The last deletion was recorded at the wrong time of +42d, but that must not delay the next
-    // one. It deletes 5 of the 41 searches.
+    // The last deletion was recorded while the clock wrongly showed +42d. That must not delay the
+    // deletion at +31d, which removes 5 of the 41 searches.
     restart_at(&mut node, &clock, "+31d").await;
     assert_eq!(searches(&data).await, 36);
 }

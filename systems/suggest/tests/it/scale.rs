@@ -45,7 +45,7 @@ fn typed(text: &str) -> impl Fn(usize) -> String + use<> {
 /// VOUSSOIR_LONG=1 cargo test --release -p suggest --test suggest scale -- --nocapture --test-threads 1
 /// ```
 #[tokio::test(flavor = "multi_thread")]
-async fn completions_do_not_wait_for_new_indexes() {
+async fn no_completion_request_fails_while_the_index_is_rebuilt_every_second() {
     if !is_long() {
         return testing::skip("only with VOUSSOIR_LONG, because it measures");
     }
@@ -88,7 +88,8 @@ async fn completions_do_not_wait_for_new_indexes() {
     assert_eq!(alone.failures + swapped.failures + searches.failures, 0);
 }
 
-/// Starts a node with phrases of three words and equal popularity, like the names of products.
+/// Starts a node with `size` equally popular phrases of three words each, like the product names in
+/// a catalog.
 fn catalog(data: &Data, size: usize) -> (Program, Vec<String>) {
     let words = WORDS.lines().filter_map(|line| line.split('\t').next());
     let words: Vec<_> = words.filter(|word| word.bytes().all(|c| c.is_ascii_lowercase())).collect();
@@ -101,8 +102,8 @@ fn catalog(data: &Data, size: usize) -> (Program, Vec<String>) {
     (start(data, &["--words", file.to_str().unwrap()]), phrases)
 }
 
-/// Runs a load test on a catalog of `size` phrases. Each request has the first 0 to 15 letters of a
-/// phrase, and 20 earlier searches. Every eleventh has a typo.
+/// Runs a load test on a catalog of `size` phrases. Each request contains the first 0 to 15 letters
+/// of a phrase as its query, and a history of 20 recent searches. Every eleventh query has a typo.
 async fn type_phrases(size: usize, seconds: u64) -> Load {
     let (node, phrases) = catalog(&Data::local(), size);
     assert_eq!(command(&node, "/block", "quokka").await, 200);

@@ -1,5 +1,5 @@
-//! The access scene, which tries each route anonymously, with another user's ids, and with revoked
-//! credentials.
+//! The test scenario (scene) for access control. It tries each route anonymously, with another
+//! user's ids, and with revoked credentials.
 
 use std::time::Duration;
 
@@ -15,8 +15,8 @@ use super::system::System;
 const REVOCATION: Duration = Duration::from_secs(1);
 
 pub(super) async fn play(deployment: &Deployment<'_, impl System>) -> Result<String> {
-    // Revoke an operator's credentials, because they would give access to the most routes if the
-    // revocation failed.
+    // Use an operator for the revoked credentials, because an operator's credentials would give
+    // access to the most routes if the revocation failed.
     let mut former = deployment.operator().await?;
     former.is_patient = true;
     let revoked = deployment.system.revoke(former).await?;

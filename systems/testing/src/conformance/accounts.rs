@@ -1,4 +1,5 @@
-//! Describes the account routes from `common` to the suite, for all systems that have accounts.
+//! Lets the conformance suite test the account routes from `common`, in any system that has
+//! accounts.
 //!
 //! Start the system with [`ENV`], add [`routes`], and call [`sign_up`] and [`revoke`] from the
 //! methods of [`System`](super::System) that have the same names.
@@ -10,7 +11,8 @@ use serde_json::json;
 use super::request::unique;
 use super::{Client, Request, Result, Role, Route};
 
-/// The environment variable that gives the demo accounts the password that the READMEs show.
+/// The name and the value of the environment variable that sets the demo accounts' password. The
+/// READMEs show the same password.
 pub const ENV: (&str, &str) = ("DEMO_PASSWORD", "PASSWORD");
 
 /// The password of the accounts that the suite creates.
@@ -33,8 +35,8 @@ pub fn routes() -> Vec<Route> {
     ]
 }
 
-/// Creates an account, and gives the client its token. Stores the placeholders `{name}` and
-/// `{password}`.
+/// Creates an account, and makes `client` authenticate with the account's token. Also sets the
+/// client's values for the request placeholders `{name}` and, if needed, `{password}`.
 ///
 /// # Errors
 ///

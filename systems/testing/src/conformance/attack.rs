@@ -20,8 +20,8 @@ use super::connection::{Connection, Opened, encode, send_http2, write};
 use super::deployment::MAX_FILES;
 use super::request::{Protocol, Request};
 
-/// The number of connections that an attack uses. This is far more than any system has database
-/// connections or permits.
+/// The number of connections that an attack uses, except for `Hoard`. It is far higher than any
+/// system's number of database connections or permits.
 const CONNECTIONS: usize = 200;
 
 /// The number of concurrent streams on each HTTP/2 connection of a flood.
@@ -32,15 +32,18 @@ const STREAMS: usize = 4;
 const UNREAD: usize = 200;
 const BATCH: usize = 20;
 
-/// How many bytes at the end of a body are trickled, and the pause before each.
+/// How many bytes at the end of a body the `Trickle` attack sends one at a time, and the pause
+/// before each byte.
 const TRICKLED: usize = 50;
 const TRICKLE_PAUSE: Duration = Duration::from_millis(200);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Attack {
-    /// Sends requests as fast as the server responds. Keeps endless responses open.
+    /// Sends requests as fast as the server responds. If a response is an endless stream, keeps
+    /// reading it.
     Flood,
-    /// Sends a request, and closes the connection, or resets the stream, within a few milliseconds.
+    /// Sends a request, and within a few milliseconds closes the connection or resets the HTTP/2
+    /// stream.
     Disconnect,
     /// Sends most of a body, which the server has to buffer, and then the rest one byte at a time
     /// (slow POST).
@@ -77,8 +80,8 @@ struct Shared {
     /// How many of the attack's connection tasks have started.
     started: AtomicUsize,
     answers: AtomicUsize,
-    /// The first response that broke the suite's rules, which is a 500, or a 429 or 503 without
-    /// `Retry-After`.
+    /// The first response that broke the suite's rules. Status 500 is a violation, and so is status
+    /// 429 or 503 without `Retry-After`.
     violation: Mutex<Option<String>>,
 }
 
@@ -137,8 +140,8 @@ impl Shared {
     async fn use_connection(&self, random: &mut Rng) -> io::Result<()> {
         let socket = TcpSocket::new_v4()?;
         if self.attack == Attack::NeverRead {
-            // Shrink the receive buffer, or the client's kernel would accept megabytes of responses
-            // on its behalf.
+            // Shrink the receive buffer. Otherwise, the client's kernel would accept megabytes of
+            // responses although the client reads nothing.
             socket.set_recv_buffer_size(1)?;
         }
         // Close with a TCP reset. For `Disconnect`, do that only half of the time, because a server

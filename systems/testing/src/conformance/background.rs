@@ -1,13 +1,13 @@
-//! Runs work on a separate thread, so that it does not delay the probe, and keeps running while a
-//! scene blocks.
+//! Runs work on a separate thread, so that the work does not delay `System::probe`, and continues
+//! while the test's own thread is blocked.
 
 use std::thread::{self, JoinHandle};
 
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::oneshot;
 
-/// A thread that runs a future and the tasks that it spawns. Dropping this value ends them, and
-/// closes their sockets.
+/// A thread that runs a future and the tasks that the future spawns. Dropping this value cancels
+/// the future and the tasks, and closes their sockets.
 #[derive(Debug)]
 pub(super) struct Background(Option<(oneshot::Sender<()>, JoinHandle<()>)>);
 

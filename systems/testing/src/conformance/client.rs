@@ -19,7 +19,7 @@ use super::request::{Message, Request};
 /// is sent at the deadline, even on a busy machine.
 const GRACE: Duration = Duration::from_secs(5);
 
-/// How long a patient client retries a request that gets 429 or 503.
+/// How long a client with `is_patient` keeps retrying a request that gets 429 or 503.
 const PATIENCE: Duration = Duration::from_secs(30);
 
 /// A node's addresses, keyed by the command-line option that sets each of them.
@@ -37,8 +37,8 @@ pub struct Client {
     values: BTreeMap<String, String>,
     /// The example requests that this client will send.
     pub(super) examples: Vec<Request>,
-    /// Whether the client waits and retries after a 429 or 503, as it does while it prepares a
-    /// scene.
+    /// Whether the client waits and retries after a 429 or 503. It does so while it sets up a test
+    /// scenario.
     pub(super) is_patient: bool,
     /// The completed requests of this client and its clones.
     log: Arc<Mutex<Vec<Exchange>>>,
@@ -49,8 +49,8 @@ pub struct Client {
 pub(super) struct Exchange {
     pub(super) line: String,
     pub(super) latency: Duration,
-    /// Describes the problem if the server broke a rule that applies even during a fault, for
-    /// example by not responding in time.
+    /// Describes the problem if the server broke a rule that applies even while a fault is
+    /// injected, for example by not responding in time.
     pub(super) violation: Option<String>,
 }
 
@@ -84,13 +84,14 @@ impl Client {
     }
 
     /// Returns whether any example request that this client will send contains the placeholder
-    /// `name`. If not, [`sign_up`](super::System::sign_up) can skip the expensive work for it, such
-    /// as hashing a password or transcoding a video.
+    /// `name`. If not, [`sign_up`](super::System::sign_up) can skip the expensive work of creating
+    /// that placeholder's value, such as hashing a password or transcoding a video.
     pub fn needs(&self, name: &str) -> bool {
         self.examples.iter().any(|example| example.contains(&format!("{name}}}")))
     }
 
-    /// Returns the same user as a client of the next node. With one node, that is the same node.
+    /// Returns a copy of this client that sends its requests to the next node. With one node, that
+    /// is the same node.
     #[must_use]
     pub fn on_next_node(&self) -> Self {
         let mut client = self.clone();
@@ -193,23 +194,25 @@ impl Client {
         message
     }
 
-    /// Returns the same user at a new address, which no rate limit has seen yet.
+    /// Returns a copy of this client with a new IP address, which no rate limit has seen yet.
     pub(super) fn moved(&self) -> Self {
         Self { address: next_address(), ..self.clone() }
     }
 
-    /// Returns the same user at the one address from which the suite creates accounts.
+    /// Returns a copy of this client with the fixed IP address from which the suite creates all
+    /// accounts.
     pub(super) fn at_admin_address(&self) -> Self {
         Self { address: Ipv4Addr::new(127, 0, 0, 2), ..self.clone() }
     }
 
-    /// Returns a client at a new address that has this client's credentials, but uses the ids of
-    /// `other`.
+    /// Returns a client at a new address that has this client's credentials, but fills its
+    /// placeholders with the values of `other`, such as its ids.
     pub(super) fn with_ids_of(&self, other: &Self) -> Self {
         Self { values: other.values.clone(), ..self.moved() }
     }
 
-    /// Returns the same user as a client that knows only its own node.
+    /// Returns a copy of this client that knows only the node to which it currently sends its
+    /// requests.
     pub(super) fn pinned(&self) -> Self {
         Self { nodes: self.nodes[..1].to_vec(), ..self.clone() }
     }

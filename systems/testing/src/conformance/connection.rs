@@ -1,5 +1,5 @@
-//! Minimal clients for the wire protocols. The attacks need these because ordinary client libraries
-//! refuse to misbehave.
+//! Minimal clients for the wire protocols. The tests that attack a server need these clients,
+//! because ordinary client libraries refuse to misbehave.
 
 use std::fmt::Write as _;
 use std::io::{self, ErrorKind};
@@ -92,7 +92,7 @@ impl Connection {
     }
 }
 
-/// Returns the bytes of a request, for a serial connection.
+/// Encodes a request for HTTP/1.1, a WebSocket, or RESP.
 pub(super) fn encode(message: &Message) -> Vec<Bytes> {
     if message.protocol != Protocol::Http1 {
         return vec![frame(message.protocol, &message.body.concat()).into()];

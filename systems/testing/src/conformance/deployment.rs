@@ -1,4 +1,4 @@
-//! The nodes and servers of one scene.
+//! The nodes and the external servers, such as PostgreSQL, for one conformance scenario (a scene).
 
 use std::collections::BTreeMap;
 use std::fmt::{self, Write as _};
@@ -23,7 +23,7 @@ pub(super) const MAX_FILES: usize = 2_048;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Layout {
-    /// One node without servers.
+    /// One node, without external servers such as PostgreSQL or Redis.
     Single,
     /// Several nodes with all dependencies.
     Cluster,
@@ -39,10 +39,10 @@ pub(super) struct Deployment<'a, S> {
     pub(super) system: &'a S,
     pub(super) description: &'a Description,
     pub(super) nodes: Vec<Node>,
-    /// The servers that were started for this scene alone.
+    /// The servers that were started for this deployment alone.
     pub(super) own_servers: BTreeMap<Dependency, Server>,
     shared_servers: &'a BTreeMap<Dependency, Server>,
-    /// The names of this scene's PostgreSQL database and of its prefix in the S3 bucket.
+    /// The name of this test's PostgreSQL database, and this test's prefix in the S3 bucket.
     namespaces: BTreeMap<Dependency, String>,
     directory: TempDir,
 }
@@ -58,8 +58,8 @@ pub(super) struct Node {
 }
 
 impl<'a, S: System> Deployment<'a, S> {
-    /// Starts nodes with empty storage. `disturbed` is the dependency that the scene will make
-    /// fail. It gets its own server, and the nodes reach it through proxies.
+    /// Starts nodes with empty storage. `disturbed` is the dependency that the test will make fail.
+    /// That dependency gets its own server, which the nodes reach through proxies.
     pub(super) fn start(
         stage: &'a Stage<'a, S>,
         layout: Layout,
@@ -101,17 +101,18 @@ impl<'a, S: System> Deployment<'a, S> {
         Client::new(nodes, self.description.deadline)
     }
 
-    /// Returns a new ordinary user, who can run the probe.
+    /// Signs up a new ordinary user, and returns a client that can run `System::probe`.
     pub(super) async fn user(&self, node: usize) -> Result<Client> {
         self.sign_up(node, Role::User, &[]).await
     }
 
-    /// Returns a new user who can also send the route's example request.
+    /// Signs up a new user, and returns a client that can also send the example request of `route`.
     pub(super) async fn user_of(&self, node: usize, route: &Route) -> Result<Client> {
         self.sign_up(node, route.role(), slice::from_ref(route)).await
     }
 
-    /// Returns a new operator, who can send the example requests of all routes.
+    /// Signs up a new operator, and returns a client that can send the example request of every
+    /// route.
     pub(super) async fn operator(&self) -> Result<Client> {
         self.sign_up(0, Role::Operator, &self.description.routes).await
     }
@@ -140,7 +141,8 @@ impl<'a, S: System> Deployment<'a, S> {
         self.nodes.iter_mut().try_for_each(Node::wait_until_ready)
     }
 
-    /// Returns the bytes in the nodes' own and shared directories, in PostgreSQL, and in S3.
+    /// Returns the total number of bytes that the nodes have stored in their own and shared
+    /// directories, in PostgreSQL, and in S3.
     pub(super) fn stored(&self) -> Result<u64> {
         let paths = fs::read_dir(&self.directory)?.flatten().map(|entry| entry.path());
         // Count only the directories, because the files next to them are logs.

@@ -1,5 +1,5 @@
-//! The documentation scene, which runs the README's commands in order. It only substitutes
-//! binaries, hosts, and ports.
+//! The conformance check that runs the README's commands in order. It runs them as written, except
+//! for replacing the paths of binaries, the hosts, and the ports.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -52,8 +52,8 @@ struct Reader<'a> {
     /// The running programs, keyed by their `--listen` address.
     nodes: BTreeMap<SocketAddr, Process>,
     servers: BTreeMap<Dependency, Server>,
-    /// For each default port, the range of free ports that replaces that port and the ones after
-    /// it.
+    /// Maps each default port to a range of free ports. The default port becomes the first port of
+    /// its range, the default plus one becomes the second, and so on.
     ports: Vec<(u16, PortRange)>,
     directory: TempDir,
 }

@@ -1,5 +1,6 @@
-//! The isolation scenes. While one client attacks a route, the probe must never fail and must stay
-//! fast, and memory and disk usage must stay bounded.
+//! The conformance checks for isolation between clients. While one client attacks a route, a normal
+//! user's requests (the *probe*) must never fail and must stay fast. Memory and disk usage must
+//! stay bounded.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -15,9 +16,9 @@ use super::route::{Access, Route};
 use super::system::System;
 use super::{Result, largest};
 
-/// The threshold for the probe's median latency in an unoptimized build. It is so high that it only
-/// detects a starving probe. Such a build is about ten times slower, and on a busy machine, even
-/// the requests that a client's rate limit allows can take all of its CPU time.
+/// The limit on the probe's median latency in an unoptimized build. The limit is so high that it
+/// only detects starvation. An unoptimized build is about ten times slower, so on a busy machine,
+/// an attacker can take all of a node's CPU time without exceeding the rate limit.
 const UNOPTIMIZED_LATENCY: Duration = Duration::from_secs(10);
 
 /// The minimum number of times that the probe runs during an attack, and the pause after each.
@@ -25,8 +26,8 @@ const ROUNDS: usize = 5;
 const PAUSE: Duration = Duration::from_millis(150);
 
 /// A flood continues until it has received this many responses, which is enough to use up a
-/// client's default burst. Counting responses keeps a slow machine from making the flood harmless.
-/// After `FLOOD_TIME`, the suite stops waiting for them.
+/// client's default burst. With a fixed duration instead, a slow machine would send too few
+/// requests to matter. After `FLOOD_TIME`, the suite stops waiting for this count.
 const FLOOD_ANSWERS: usize = 1_200;
 const FLOOD_TIME: Duration = Duration::from_secs(4);
 
@@ -120,7 +121,7 @@ struct Outcome {
 }
 
 /// Runs the probe during an attack. The probe and the attacker are both new users of the first
-/// node, so they start with their full allowances.
+/// node, so neither has used any of its rate limit yet.
 async fn withstand(
     deployment: &Deployment<'_, impl System>,
     attack: Attack,
@@ -184,16 +185,16 @@ struct Memory {
 }
 
 impl Memory {
-    /// Measures the nodes' current memory usage. `cache` is the size of a cache that only the
-    /// attacked route fills, which is added to the limit.
+    /// Measures the nodes' current memory usage. The limit on growth is raised by `cache`, the size
+    /// in bytes of a cache that only the attacked route fills.
     fn of(deployment: &Deployment<'_, impl System>, cache: u64) -> Result<Self> {
         let before = deployment.nodes.iter().map(|node| node.process().memory("VmRSS"));
         let limit = deployment.description.memory + deployment.description.caches + cache;
         Ok(Self { before: before.collect::<Result<_>>()?, limit })
     }
 
-    /// Returns the most by which any node's peak memory exceeds its usage before the attacks, or an
-    /// error if that reaches the limit.
+    /// Returns the largest memory growth of any node, from before the attacks to its peak. Returns
+    /// an error if that growth reaches the limit.
     fn growth(&self, deployment: &Deployment<'_, impl System>) -> Result<u64> {
         let mut growth = 0;
         for (node, before) in deployment.nodes.iter().zip(&self.before) {

@@ -1,5 +1,5 @@
-//! Finds the largest fields that a route accepts. The suite finds them by trying requests, because
-//! a description would only list the limits that its author has thought of.
+//! Finds the largest fields that a route accepts, by trying requests. If we took the limits from
+//! the system's `Description`, we would only test those that its author has thought of.
 
 use super::Result;
 use super::client::Client;
@@ -29,8 +29,8 @@ const LENGTHS: [usize; 15] = [
 /// the limit matters because systems copy `Host` into each URL in a response.
 const MAX_HOST: usize = 300;
 
-/// Returns the route's example request, with its `{text}` fields, its query, and the usual headers
-/// as large as the server accepts.
+/// Returns the route's example request, padded as far as the server accepts. This pads the `{text}`
+/// fields, the query, and the `Host`, `User-Agent`, and `Referer` headers.
 pub(super) async fn request(scout: &Client, route: &Route) -> Result<Request> {
     let mut request = route.request.clone();
     while request.with_text(ORDINARY_TEXT).is_some() {
@@ -101,8 +101,8 @@ async fn is_accepted(scout: &Client, route: &Route, request: Request) -> Result<
     let Ok(response) = scout.moved().send(request).await else { return Ok(false) };
     ensure!(response.status != 500, "a large field got {response}");
 
-    // These statuses also count as accepting the size, because an earlier attempt may have deleted
-    // the resource, created it, or revoked the credentials.
+    // An earlier attempt may have revoked the credentials (401), deleted the resource (404, 410),
+    // or created it (409). These errors are not about the size, so count them as accepted.
     let is_used_up = is_http && matches!(response.status, 401 | 404 | 409 | 410);
     Ok(route.is_success(response.status) || is_used_up)
 }

@@ -1,10 +1,11 @@
-//! Reserves free ports, so that no other scene takes them even while their server is down.
+//! Reserves free ports for a server, so that no other test scenario takes them, even while that
+//! server is down.
 
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
 
 use super::Result;
 
-/// Ranges consist of blocks with this many ports.
+/// The number of ports in a block. A `PortRange` is reserved in whole blocks.
 pub(super) const BLOCK: u16 = 20;
 
 /// A range of consecutive ports, below Linux's ephemeral port range.
@@ -13,7 +14,7 @@ pub(super) struct PortRange {
     first: u16,
     count: u16,
     /// UDP sockets that are bound to the first port number of each block. They act as locks, which
-    /// tell other scenes that the block is taken, even across processes.
+    /// tell other test scenarios that the block is taken, even across processes.
     _claims: Vec<UdpSocket>,
 }
 

@@ -45,8 +45,8 @@ impl Process {
         Ok(())
     }
 
-    /// Waits until `is_ready` returns `true`, or the process ends. Returns its status if it has
-    /// ended.
+    /// Waits until `is_ready` returns `true`, or the process ends. Returns the exit status if the
+    /// process has ended.
     pub(super) fn wait(&mut self, is_ready: impl Fn() -> bool) -> Result<Option<ExitStatus>> {
         let start = Instant::now();
 

@@ -68,8 +68,8 @@ async fn forward(mut client: TcpStream, server: SocketAddr, mut state: watch::Re
 
     tokio::select! {
         biased;
-        // Stop forwarding, but keep both sockets open, so that the server also keeps this
-        // connection's locks.
+        // Stop forwarding, but keep both sockets open. The server then does not notice the failure,
+        // so a database keeps holding this connection's locks.
         _ = state.changed() => pending().await,
         _ = copy_bidirectional(&mut client, &mut server) => {}
     }

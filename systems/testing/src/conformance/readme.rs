@@ -4,7 +4,7 @@
 #[derive(Debug, PartialEq)]
 pub(super) struct Step {
     pub(super) script: String,
-    /// The output that the README shows for it.
+    /// The output that the README shows for `script`.
     pub(super) output: String,
 }
 
@@ -62,7 +62,8 @@ impl Step {
     }
 }
 
-/// Replaces each number that stands alone with what `replace` returns for it.
+/// Calls `replace` for each number in `script` that is not part of a longer word, and substitutes
+/// the result unless it is `None`.
 pub(super) fn replace_numbers(script: &str, replace: impl Fn(u16) -> Option<u16>) -> String {
     let words = script.split_inclusive(|character: char| !character.is_alphanumeric());
     let replaced = words.map(|word| {
@@ -80,7 +81,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn finds_commands_in_blocks_and_inline() {
+    fn readme_commands_are_found_in_code_blocks_and_in_inline_code() {
         let readme = "```sh\nA=1 cargo run -- \\\n  --x\na=1\necho $a\nkv --node n\n```\n\n\
                       ```text\nready\n```\n\
                       | use `--x` or `curl -i x` |\n```toml\nx = 1\n```\n```text\nother\n```\n\
@@ -101,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn replaces_only_whole_numbers() {
+    fn replaces_only_numbers_that_are_not_part_of_a_longer_word() {
         let replace = |number| (number == 7100).then_some(9);
         assert_eq!(replace_numbers("x:7100/a7100 -p 7100 71000", replace), "x:9/a7100 -p 9 71000");
     }

@@ -1,5 +1,6 @@
-//! The recovery scenes. While a dependency fails, every request must still get a response, and
-//! `/metrics` must show the fault. The probe must work again soon after the fault ends.
+//! The conformance tests for recovery. While a dependency fails, every request must still get a
+//! response, and `/metrics` must show the fault. Soon after the fault ends, `System::probe` (one
+//! round of a normal user's requests) must work again.
 
 use std::fmt;
 use std::sync::Arc;
@@ -20,7 +21,7 @@ use super::proxy::Proxy;
 use super::request::Request;
 use super::system::{Dependency, System};
 
-/// The time after a fault within which the probe must work.
+/// How soon after the end of a fault `System::probe` must work again.
 const RECOVERY: Duration = Duration::from_secs(15);
 
 /// The time within which `/metrics` must show a fault.
@@ -118,7 +119,7 @@ pub(super) async fn play<S: System>(
     }
 
     // `disturb` has already checked that `/metrics` shows every fault except `Disconnect`. A
-    // disconnected server only has to show there if a request has failed, because a node may
+    // `Disconnect` only has to show in `/metrics` if a request has failed, because a node may
     // replace its silent connections before any user notices.
     let failures: usize = failures.iter().sum();
     let is_noticed = failures > 0 && !is_peer;
@@ -169,8 +170,8 @@ async fn disturb(
         end(deployment, outage).await?;
     }
 
-    // Measure the recovery with a single user first, because many users at once would help the node
-    // to find all its dead connections.
+    // Measure the recovery with a single user first. Many users at once would make the node try all
+    // its pooled connections and discard the dead ones, so it would recover more easily.
     let ended = Instant::now();
     let after_fault = |error| format!("after the fault, {error}");
     let recovery = first_success(system, &users[0], ended, limit).await.map_err(after_fault)?;
@@ -224,8 +225,8 @@ fn process<'a>(deployment: &'a mut Deployment<'_, impl System>, outage: Outage) 
     }
 }
 
-/// Returns the proxies between all nodes and a server, or those between the last node and
-/// everything else.
+/// Returns the proxies that an outage affects. If a server such as PostgreSQL fails, these are each
+/// node's proxy to that server. If a peer fails, they are all proxies of the last node.
 fn proxies<'a>(
     deployment: &'a Deployment<'_, impl System>,
     outage: Outage,
@@ -328,7 +329,7 @@ impl Monitor {
     }
 }
 
-/// Returns the sum of all series that contain `metric`, in thousandths.
+/// Returns the sum of all series in `/metrics` whose line contains `metric`, multiplied by 1,000.
 async fn sum(client: Client, request: Request, metric: &str) -> Result<i64> {
     let metrics = client.ok(request).await?.text();
     let series = metrics.lines().filter(|line| !line.starts_with('#') && line.contains(metric));

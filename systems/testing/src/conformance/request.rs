@@ -83,8 +83,8 @@ impl Request {
     /// Creates a request that opens a WebSocket, sends these text messages, and waits for one reply
     /// to each.
     ///
-    /// The last reply is the body of the response. Its status is 200, or 403 if the server closes
-    /// the socket.
+    /// The last reply becomes the response body. The response status is 200, or 403 if the server
+    /// closes the socket.
     pub fn websocket(target: &str, messages: &[&str]) -> Self {
         Self::session(Protocol::WebSocket, &format!("GET {target}"), messages)
     }
@@ -92,9 +92,9 @@ impl Request {
     /// Creates a request that sends commands in the Redis protocol, such as
     /// `["AUTH {token}", "GET {key}"]`. Spaces separate the arguments.
     ///
-    /// The last reply is the body of the response. Its status is 200, 401 for `NOAUTH` and
-    /// `WRONGPASS`, 403 for `NOPERM`, or 400 for other errors. The name of the route is `RESP` and
-    /// the last command, such as `RESP GET`.
+    /// The last reply becomes the response body. The response status is 200 for success, 401 for
+    /// `NOAUTH` and `WRONGPASS`, 403 for `NOPERM`, or 400 for other errors. The route's name is
+    /// `RESP` followed by the last command's name, such as `RESP GET`.
     pub fn resp(commands: &[&str]) -> Self {
         let name = commands.last().and_then(|last| last.split(' ').next()).unwrap_or_default();
         Self::session(Protocol::Resp, &format!("RESP {name}"), commands)

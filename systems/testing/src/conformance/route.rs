@@ -21,7 +21,7 @@ pub(super) enum Access {
 pub struct Route {
     pub(super) access: Access,
     pub(super) request: Request,
-    /// The path as the system reports it.
+    /// The route's path pattern as the system reports it, such as `/{*code}`.
     pub(super) path: String,
     pub(super) quota: Option<u64>,
     pub(super) cache: u64,
@@ -78,7 +78,8 @@ impl Route {
         self
     }
 
-    /// Declares that the route opts out of the rate limit. The suite still floods it.
+    /// Declares that the route is exempt from the rate limit. The suite still floods the route with
+    /// requests.
     pub fn unlimited(mut self) -> Self {
         self.is_unlimited = true;
         self

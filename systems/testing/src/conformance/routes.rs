@@ -1,5 +1,6 @@
-//! The route scenes, which check that the description lists every route that the system reports,
-//! and that each route has a rate limit.
+//! The test scenarios (scenes) for routes. They check that a system's `Description` lists every
+//! route that the running system reports, and that each route has a rate limit, unless it is marked
+//! as unlimited or uses RESP.
 
 use futures_util::future::{join_all, try_join_all};
 use serde_json::Value;
@@ -15,7 +16,7 @@ use super::system::System;
 /// limit](super::Description::low_rate_limit) allows.
 const TOO_MANY: usize = 24;
 
-/// Returns the routes that the `common` server adds to every system.
+/// Returns the monitoring routes that the `common` server adds to a system that has metrics.
 pub fn monitoring_routes() -> Vec<Route> {
     let lines = ["GET /healthz", "GET /readyz", "GET /metrics", "GET /.well-known/routes"];
     lines.map(Route::public).into()

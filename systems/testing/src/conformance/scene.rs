@@ -1,4 +1,4 @@
-//! Lists the scenes of a system, chooses a sample, and runs them.
+//! Lists the conformance scenarios ("scenes") for a system, chooses a sample, and runs them.
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -45,8 +45,8 @@ impl fmt::Display for Failure {
 pub(super) struct Stage<'a, S> {
     pub(super) system: &'a S,
     pub(super) description: Description,
-    /// The servers that are shared by all scenes that do not disturb them, because starting a
-    /// server takes seconds.
+    /// Servers that the scenes share, because starting one takes seconds. A scene that disturbs a
+    /// server does not use these.
     pub(super) servers: BTreeMap<Dependency, Server>,
     seed: u64,
 }
@@ -62,7 +62,7 @@ enum Scene {
     Documentation,
 }
 
-/// Runs the scenes whose names contain `filter`, or else a sample.
+/// Runs the scenes whose names contain `filter`, or a random sample if there is no filter.
 pub(super) fn play(system: &impl System, filter: Option<&str>) -> Vec<Failure> {
     let description = system.describe();
     let seed = crate::seed();
@@ -86,9 +86,9 @@ pub(super) fn play(system: &impl System, filter: Option<&str>) -> Vec<Failure> {
     let servers = shared.map(|kind| (kind, Server::start(kind).unwrap())).collect();
 
     println!("{}: playing {} scenes with seed {seed}", description.name, scenes.len());
-    // Run two attacks at a time only if there is a filter and no HTTP/2. An HTTP/2 attack and its
-    // target already fill two cores, so with a second attack, the probe would measure the
-    // overloaded machine rather than the system.
+    // Run two attack scenes at a time only if a filter was given and the system has no HTTP/2 port.
+    // An HTTP/2 attack and the system under test already keep two cores busy. With a second attack,
+    // we would measure the overloaded machine rather than the system.
     let attacking_lanes = if filter.is_some() && description.http2_port.is_none() { 2 } else { 1 };
     Stage { system, description, servers, seed }.play_all(scenes, attacking_lanes)
 }
@@ -122,8 +122,8 @@ fn all(description: &Description) -> Vec<Scene> {
     scenes
 }
 
-/// Keeps all cheap scenes, one fault for each dependency, and the attacks on one route for each
-/// layout.
+/// Returns a random sample of the scenes: one recovery scene per dependency, one isolation scene
+/// per layout, and all other scenes, which are cheap.
 fn sample(mut scenes: Vec<Scene>, random: &mut Rng) -> Vec<Scene> {
     random.shuffle(&mut scenes);
     let mut dependencies = Vec::new();
@@ -171,7 +171,7 @@ impl<S: System> Stage<'_, S> {
         failures.into_inner().unwrap()
     }
 
-    /// Runs a scene, prints a line about it, and returns its failure.
+    /// Runs a scene and prints a line with the result. Returns `None` if the scene passes.
     fn report(&self, scene: &Scene, test: &str) -> Option<Failure> {
         let name = scene.to_string();
         let mut hasher = DefaultHasher::new();

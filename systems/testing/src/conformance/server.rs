@@ -16,7 +16,7 @@ use super::request::unique;
 use super::system::Dependency;
 use crate::{installed, require};
 
-/// The PostgreSQL user and (below) the S3 bucket, with the names that the READMEs use.
+/// The PostgreSQL user. It and `BUCKET` have the same names as in the READMEs.
 pub(super) const USER: &str = "user";
 const BUCKET: &str = "bucket";
 
@@ -99,15 +99,15 @@ impl Server {
 
     /// Starts the server after a kill. PostgreSQL and S3 keep their data, and Redis loses it.
     ///
-    /// This must not block the thread, because the scene's users run on it. S3 needs 15 s to
-    /// restart, and a node would close the connection of a user who has connected and then stays
-    /// silent for that long.
+    /// This must not block the thread, because the test's simulated users run on the same thread.
+    /// S3 needs 15 s to restart, and a node would close the connection of a user who stays silent
+    /// for that long.
     pub(super) async fn restart(mut self) -> Result<Self> {
         // Retry, because PostgreSQL refuses to start while a process of the previous instance still
         // exists.
         for _ in 0..20 {
-            // Start the process on this thread, because it is killed when the thread that started
-            // it exits. Only the wait moves to a blocking thread.
+            // Start the process on this thread, because the process is killed when the thread that
+            // started it exits. Only `wait_until_ready` moves to a blocking thread.
             self.process.restart()?;
             let wait = move || (self.wait_until_ready().is_ok(), self);
             let is_ready;
@@ -140,8 +140,8 @@ impl Server {
         sql(self.address(), "postgres", &format!("create database \"{name}\"")).map(drop)
     }
 
-    /// Adds the options with which a node uses a namespace of this server. `address` is the
-    /// server's own address, or that of a proxy in front of it.
+    /// Adds the options that make `node` use `namespace` on this server. `address` is the address
+    /// of the server, or of a proxy in front of the server.
     pub(super) fn configure(&self, node: &mut Command, address: SocketAddr, namespace: &str) {
         match self.kind {
             Dependency::Postgres => {
@@ -213,7 +213,7 @@ pub(super) fn s3_env(address: SocketAddr) -> [(&'static str, String); 4] {
     ]
 }
 
-/// Returns the directory with the programs of the newest PostgreSQL, where Debian installs them.
+/// Returns the `bin` directory of the newest PostgreSQL version in Debian's install location.
 fn postgres() -> Option<PathBuf> {
     let versions = fs::read_dir("/usr/lib/postgresql").ok()?.flatten();
     versions

@@ -19,8 +19,8 @@ pub trait System: Sync {
     /// Gives a new client its own account and credentials, and creates the resources that the
     /// routes' example requests refer to.
     ///
-    /// If you store a placeholder named `secret` in the client, the access scene checks that no
-    /// other client gets its value in a response.
+    /// If you store a placeholder named `secret` in the client, the suite's access control test
+    /// checks that the placeholder's value appears in no response to another client.
     async fn sign_up(&self, client: &mut Client, role: Role) -> Result;
 
     /// Performs one round of a well-behaved user's requests, and checks the responses.
@@ -56,17 +56,18 @@ pub enum Role {
 /// A server that the nodes of a cluster need.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Dependency {
-    /// The database of `--store`.
+    /// The PostgreSQL database that is passed to `--store`.
     Postgres,
-    /// The server of `--redis`.
+    /// The Redis server that is passed to `--redis`.
     Redis,
-    /// The bucket of `--objects`.
+    /// The S3 bucket that is passed to `--objects`.
     S3,
     /// Another node of the system.
     Peer,
 }
 
-/// How to start a system, what it promises, and its routes.
+/// The description of a system: how to start it, which limits it must stay within, and which routes
+/// it has.
 #[derive(Clone, Debug)]
 #[must_use]
 pub struct Description {
@@ -171,7 +172,8 @@ impl Description {
         self
     }
 
-    /// Declares that a single node cannot work alone, so that every scene starts a cluster.
+    /// Declares that a single node cannot work alone, so that the suite starts a cluster for every
+    /// test scenario.
     pub fn only_cluster(mut self) -> Self {
         self.runs_alone = false;
         self
@@ -207,15 +209,15 @@ impl Description {
         self
     }
 
-    /// Sets how long the system documents that it may wait for a lease to expire. A recovery can
-    /// take this long in addition to the usual 15 s.
+    /// Sets how long the system may wait for a lease to expire, according to its documentation. The
+    /// suite allows this much time for a recovery, in addition to the usual 15 s.
     pub fn lease(mut self, lease: Duration) -> Self {
         self.lease = lease;
         self
     }
 
-    /// Sets the threshold for the median latency of each request of the probe during an attack. The
-    /// default is 300 ms.
+    /// Sets the highest acceptable median latency for each of the requests that `System::probe`
+    /// sends during an attack. The default is 300 ms.
     ///
     /// It applies only to optimized builds. For unoptimized ones, the threshold is 10 s.
     pub fn latency(mut self, latency: Duration) -> Self {
@@ -237,8 +239,8 @@ impl Description {
         self
     }
 
-    /// Sets how many bytes one client and the probe together can store during an attack. The
-    /// default is 1 MB.
+    /// Sets how many bytes an attacking client and `System::probe` together are allowed to store
+    /// during an attack. The default is 1 MB.
     pub fn quota(mut self, bytes: u64) -> Self {
         self.quota = bytes;
         self

@@ -15,7 +15,8 @@ use super::server::{Server, USER};
 use super::system::{Dependency, Description, Role, System};
 use crate::{installed, skip, until};
 
-/// The name by which a node reaches a server, and the certificate authority that it trusts.
+/// The host name by which a node reaches a server, and the certificate authority that the node
+/// trusts.
 #[derive(Clone, Copy, Debug)]
 struct Trust {
     host: &'static str,
@@ -26,7 +27,7 @@ const RIGHT: Trust = Trust { host: "127.0.0.1", authority: "ours.crt" };
 const WRONG: [Trust; 2] =
     [Trust { host: "localhost", ..RIGHT }, Trust { authority: "foreign.crt", ..RIGHT }];
 
-/// Checks that the probe works if the system's PostgreSQL and Redis require TLS, and that a node
+/// Checks that the system passes its `probe` when PostgreSQL and Redis require TLS, and that a node
 /// refuses to start if a certificate has the wrong host name or authority. Panics if a check fails.
 pub fn check_tls(system: &impl System) {
     let mut description = system.describe();
@@ -46,8 +47,8 @@ pub fn check_tls(system: &impl System) {
 }
 
 fn play(system: &impl System, description: &Description) -> Result {
-    // Run the node in a subdirectory, as a `Deployment` does, because a description's options may
-    // refer to a directory next to the node's own.
+    // Run the node in a subdirectory, so that options such as `--objects ../objects` stay inside
+    // the temporary directory.
     let parent = TempDir::new()?;
     let directory = &parent.path().join("node");
     fs::create_dir(directory)?;
@@ -95,8 +96,8 @@ async fn use_node(system: &impl System, description: &Description, mut client: C
     system.sign_up(&mut client, Role::User).await?;
     system.probe(&client).await?;
 
-    // Also check the metrics for each dependency, because a single node would pass the probe even
-    // without reaching Redis.
+    // Also check that the metrics report each dependency as up, because a single node would pass
+    // `system.probe` even without reaching Redis.
     let metrics = description.routes.iter().find(|route| route.request.line() == "GET /metrics");
     let metrics = &metrics.ok_or("the description has no `GET /metrics`")?.request;
     for (_, metric) in &description.dependencies {

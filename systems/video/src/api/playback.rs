@@ -64,9 +64,9 @@ pub(super) async fn send(
     Ok(([(CACHE_CONTROL, caching)], response))
 }
 
-/// Removes the renditions that exceed a bandwidth from a master playlist, but always keeps the
-/// smallest one. Without this, Chromium would overestimate a slow connection after a few small
-/// files, and stall.
+/// Filters a master playlist to the renditions that fit into `kbit` kbit/s, but always keeps the
+/// smallest rendition. Without this, Chromium would overestimate the speed of a slow connection
+/// after a few small files, and stall.
 fn renditions_within(playlist: &str, kbit: u32) -> String {
     const TAG: &str = "#EXT-X-STREAM-INF:BANDWIDTH=";
     let fits = |rendition: &&str| {
@@ -86,7 +86,7 @@ struct Reader {
     object: Arc<str>,
     /// The bytes that remain to be sent.
     range: Range<u64>,
-    /// The rest of the block in which `range` starts.
+    /// The part of the current block that has not been sent yet. It begins at `range.start`.
     block: Bytes,
 }
 

@@ -27,8 +27,8 @@ pub(super) async fn like(
         return Err(unknown("video"));
     }
 
-    // Ignore a full queue. The like is already stored, and is added to the sum with the video's
-    // next like.
+    // Queue an update of the video's like count. If the queue is full, ignore the error: the like
+    // is already stored, and will be counted together with the video's next like.
     _ = app.like_counts.put(id, ());
     Ok(StatusCode::NO_CONTENT)
 }

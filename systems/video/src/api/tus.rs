@@ -1,5 +1,5 @@
-//! Resumable uploads: [tus 1.0](https://tus.io/protocols/resumable-upload), with creation and
-//! termination.
+//! Resumable uploads with [tus 1.0](https://tus.io/protocols/resumable-upload), including its
+//! `creation` and `termination` extensions.
 
 use std::sync::Arc;
 
@@ -155,7 +155,8 @@ pub(super) async fn overridden(
     }
 }
 
-/// Returns the value of `title` or `filename` in a list such as `filename Y2F0Lm1wNA==,private`.
+/// Returns the decoded value of `title` or `filename` from an `Upload-Metadata` header, such as
+/// `filename Y2F0Lm1wNA==,private`.
 fn title(metadata: &str) -> Result<String> {
     let malformed =
         || invalid("Upload-Metadata", format!("at most {MAX_METADATA} bytes of UTF-8 in Base64"));

@@ -1,5 +1,5 @@
-//! The progress of a saga. The saga's writes name their attempt, so that a worker that has been
-//! replaced cannot change anything (fencing).
+//! Stores the progress of the saga that processes a video. Each write includes the id of its
+//! attempt, so that a worker whose attempt has been replaced cannot change anything (fencing).
 
 use common::db::{self, Db, Json, Tx, sql};
 use serde::Serialize;
@@ -59,7 +59,8 @@ pub(crate) async fn begin(db: &Db, video: &VideoId) -> Result<Option<AttemptId>>
     .await
 }
 
-/// Stores the progress of a step. Returns false if the video is deleted or has another attempt.
+/// Stores the progress of a step. Returns false if the video is deleted or has failed, or if
+/// another attempt has replaced `attempt`.
 pub(crate) async fn record(
     db: &Db,
     video: &VideoId,

@@ -46,7 +46,8 @@ pub(crate) async fn insert(
     Ok(Some(Comment { number, author, text: text.to_owned() }))
 }
 
-/// Returns a page of the newest comments whose numbers are below `before`.
+/// Returns a page of a video's comments, newest first. If `before` is given, returns only comments
+/// with smaller numbers.
 pub(crate) async fn list(
     db: &Db,
     video: &VideoId,

@@ -1,4 +1,4 @@
-//! The rows of likes, and their sum in the row of the video.
+//! The `likes` table, and the like count that is stored in each video's row.
 
 use common::db::{Db, sql};
 
@@ -33,7 +33,8 @@ pub(crate) async fn uncounted(db: &Db, limit: u32) -> Result<Vec<VideoId>> {
         .await
 }
 
-/// Updates a video's sum with the likes and withdrawals that are not counted yet. It is idempotent.
+/// Applies the likes and withdrawals that are not counted yet to the video's like count. Calling
+/// this again does not count them twice.
 pub(crate) async fn count(db: &Db, video: &VideoId) -> Result<()> {
     let mut tx = db.begin().await?;
     let position = next_position(&mut tx).await?;

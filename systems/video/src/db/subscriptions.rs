@@ -1,4 +1,4 @@
-//! The rows of subscriptions.
+//! Database queries for subscriptions.
 
 use common::db::{Db, sql};
 

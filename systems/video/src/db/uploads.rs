@@ -1,5 +1,5 @@
-//! The rows of uploads and their parts. The parts' rows are kept for as long as the original is
-//! needed.
+//! The queries for uploads and their parts. Together, the parts form the original video file, so
+//! their rows are kept for as long as that file is needed.
 
 use common::db::{self, Db, Tx, sql};
 
@@ -16,14 +16,14 @@ pub(crate) struct Upload {
     pub(crate) parts: u32,
     /// The `Upload-Metadata` header.
     pub(crate) metadata: String,
-    /// The origin at which the owner reaches this service.
+    /// The URL origin (scheme, host, and port) that the owner used to reach this service.
     pub(crate) origin: String,
 }
 
 db::from_row!(Upload { video, owner, length, received, parts, metadata, origin });
 
-/// Adds an upload and its video, whose whole length counts against the owner's quota. The caller
-/// must hold the owner's lock.
+/// Adds an upload and its video. The upload's full announced length counts against the owner's
+/// quota from the start. The caller must hold the owner's lock.
 ///
 /// Until it is published, the video is numbered only among its owner's videos. Using the global
 /// counter here would make all users wait for each other.
@@ -62,8 +62,8 @@ pub(crate) async fn find(db: &Db, video: &VideoId, owner: &UserName) -> Result<O
     .await
 }
 
-/// Appends the part from `start` to `end`. Returns false if the upload is deleted, or no longer
-/// ends at `start`.
+/// Appends the part that covers the bytes from `start` to `end`. Returns `false` if the upload has
+/// been deleted, or if `start` is no longer the number of bytes received.
 pub(crate) async fn append(
     tx: &mut Tx,
     video: &VideoId,
@@ -97,12 +97,13 @@ pub(crate) async fn append(
     Ok(true)
 }
 
-/// Returns the names of the objects that form the original, in their order.
+/// Returns the names of the objects that make up the uploaded file, in order.
 pub(crate) async fn parts(db: &Db, video: &VideoId) -> Result<Vec<String>> {
     db.all(sql!("select object from parts where video = :video order by start", video)).await
 }
 
-/// Deletes the rows of the original's parts, so that the next sweep deletes their objects.
+/// Deletes the rows of the uploaded file's parts, so that the next `cleanup::sweep` deletes their
+/// objects.
 pub(crate) async fn delete_parts(tx: &mut Tx, video: &VideoId) -> Result<()> {
     tx.execute(sql!("delete from parts where video = :video", video)).await.map(drop)
 }

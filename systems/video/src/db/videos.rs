@@ -1,4 +1,4 @@
-//! The rows of videos.
+//! The queries for the `videos` table.
 
 use common::db::{self, Db, Json, Sql, Tx, sql};
 use serde::Serialize;
@@ -7,7 +7,7 @@ use super::{Result, next_position};
 use crate::ids::{AttemptId, Position, UserName, VideoId};
 use crate::media::Media;
 
-/// The number of videos in a list.
+/// The maximum number of videos that a list query returns.
 pub(crate) const PAGE: usize = 24;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -52,12 +52,13 @@ impl Video {
         self.state == State::Ready
     }
 
-    /// Returns the attempt whose files viewers may get.
+    /// Returns the transcoding attempt whose files are served to viewers, or `None` if the video is
+    /// not published.
     pub(crate) fn published_attempt(&self) -> Option<&AttemptId> {
         self.attempt.as_ref().filter(|_| self.is_ready())
     }
 
-    /// Returns whether the video has failed, but still has its original.
+    /// Returns whether the video has failed, but its uploaded file is still stored.
     pub(crate) fn can_retry(&self) -> bool {
         self.state == State::Failed && self.size > 0
     }
@@ -74,7 +75,7 @@ pub(crate) enum List<'a> {
     Unfinished(&'a UserName),
 }
 
-/// A change to a published video, as the search index needs it.
+/// A change to a published video, with the fields that the search index needs.
 pub(crate) struct Change {
     pub(crate) changed: Position,
     pub(crate) title: String,
@@ -88,7 +89,8 @@ pub(crate) async fn find(db: &Db, id: &VideoId) -> Result<Option<Video>> {
     db.optional(select(sql!("id = :id", id))).await
 }
 
-/// Returns the newest videos before a position.
+/// Returns up to `PAGE` videos from `list`, newest first. If `before` is given, returns only videos
+/// with a smaller `number`.
 pub(crate) async fn list(db: &Db, list: List<'_>, before: Option<Position>) -> Result<Vec<Video>> {
     let mut condition = match list {
         List::Newest => sql!("state = 'ready'"),
@@ -116,8 +118,8 @@ pub(crate) async fn popular(db: &Db) -> Result<Vec<Video>> {
     db.all(select(sql!("state = 'ready' and videos.likes > 0 order by videos.likes desc"))).await
 }
 
-/// Builds a query for videos. It adds the likes that are not yet in the stored sum, so the number
-/// of likes is always exact.
+/// Builds a query for up to `PAGE` videos that match `condition`. The query adds the likes that are
+/// not yet in a video's stored sum, so the number of likes is exact.
 fn select(condition: Sql) -> Sql {
     let mut select = sql!(
         "select id, owner, title, state, error, size, attempt, media, number,
@@ -130,7 +132,8 @@ fn select(condition: Sql) -> Sql {
     select
 }
 
-/// Returns up to 1,000 changes of published videos after a position.
+/// Returns up to 1,000 published videos that have changed since the position `after`, oldest change
+/// first.
 pub(crate) async fn changes(db: &Db, after: Position) -> Result<Vec<Change>> {
     db.all(sql!(
         "select changed, title,
@@ -153,7 +156,7 @@ pub(crate) async fn size_of_others(tx: &mut Tx, owner: &UserName, id: &VideoId) 
     .await
 }
 
-/// Returns the number of an owner's videos that are on their way to publication.
+/// Returns how many of an owner's videos are uploading, waiting, or being processed.
 pub(crate) async fn count_pending(tx: &mut Tx, owner: &UserName) -> Result<u32> {
     tx.one(sql!(
         "select count(*) from videos where owner = :owner and state not in ('ready', 'failed')",
@@ -194,8 +197,8 @@ pub(crate) async fn insert_ready(
     tx.commit().await
 }
 
-/// Marks a video as waiting if it is in the state `from` and still has its original. Returns
-/// whether it did.
+/// Marks a video as waiting if it is in the state `from` and its uploaded file is still stored.
+/// Returns whether the video was updated.
 pub(crate) async fn mark_waiting(tx: &mut Tx, id: &VideoId, from: State) -> Result<bool> {
     let update = sql!(
         "update videos set state = 'waiting', error = null, attempt = null
@@ -206,7 +209,8 @@ pub(crate) async fn mark_waiting(tx: &mut Tx, id: &VideoId, from: State) -> Resu
     Ok(tx.execute(update).await? == 1)
 }
 
-/// Marks a video as failed. Unless it keeps its original, it no longer counts against the quota.
+/// Marks a video as failed. Unless `keeps_original` is set, the video no longer counts against the
+/// quota.
 pub(crate) async fn mark_failed(
     tx: &mut Tx,
     id: &VideoId,
@@ -236,7 +240,7 @@ pub(crate) async fn prune_failed(tx: &mut Tx, owner: &UserName, kept: u32) -> Re
     tx.execute(delete).await.map(drop)
 }
 
-/// Deletes a video with all its rows. Returns whether it existed.
+/// Deletes a video, which cascades to the rows that refer to it. Returns whether the video existed.
 pub(crate) async fn delete(tx: &mut Tx, id: &VideoId) -> Result<bool> {
     Ok(tx.execute(sql!("delete from videos where id = :id", id)).await? == 1)
 }

@@ -7,7 +7,8 @@ use crate::media::Rendition;
 /// The minimum width and height, in pixels, that the deinterlacer can handle.
 const MIN_INTERLACED_SIDE: f64 = 8.0;
 
-/// Returns a graph with the outputs `[v0]`, `[v1]`, …, and `[plain]`.
+/// Returns an ffmpeg filter graph with one output for each rendition (`[v0]`, `[v1]`, …). A further
+/// output, `[plain]`, repeats the first rendition for the MP4 file that browsers without HLS play.
 pub(super) fn graph(source: &Source, renditions: &[Rendition]) -> String {
     let mut branches = vec![format!("{}[plain]", scale(renditions[0]))];
     branches.extend(renditions.iter().enumerate().map(|(at, &it)| format!("{}[v{at}]", scale(it))));
@@ -61,18 +62,19 @@ fn normalize(source: &Source, largest: Rendition) -> Vec<String> {
         filters.extend([scale(largest), tone_map(transfer)]);
     }
 
-    // Hold the last frame until the longest stream ends. Otherwise, players would stall or stop
-    // where the picture ends.
+    // Repeat the last frame until the file's longest stream ends. Otherwise, if the audio is longer
+    // than the picture, players would stall or stop where the picture ends.
     filters.push(format!("tpad=stop_mode=clone:stop_duration={seconds:.6}"));
     filters
 }
 
-/// Returns an expression that moves the first frame to time 0 if it comes before `latest` seconds.
-/// If the stream starts late, the next filter then fills the gap.
+/// Returns an ffmpeg expression that moves the first frame to time 0, unless its timestamp is
+/// `latest` seconds or more. If a stream starts late, the next filter in the chain then fills the
+/// gap between its first two frames.
 ///
 /// The `start_time` and `first_pts` options look like a simpler way to do this. But ffmpeg rebuilds
-/// its filters whenever the size or the channels of a stream change, and those options would then
-/// fill all the time since 0 again.
+/// its filters whenever a stream's frame size or audio channels change. With those options, each
+/// rebuild would insert padding for all the time since 0.
 fn first_frame_at_zero(latest: f64) -> String {
     format!("'if(eq(N,0)*lt(T,{latest:.3}),0,PTS)'")
 }
@@ -92,8 +94,8 @@ fn tone_map(transfer: Transfer) -> String {
         "zscale=transfer=linear:npl=100,format=gbrpf32le,zscale=primaries=bt709",
         "tonemap=mobius:desat=0",
         "zscale=transfer=bt709:matrix=bt709:range=limited,format=yuv420p",
-        // Remove the side data, because the mastering display's brightness in it would make players
-        // treat the result as HDR.
+        // Remove the frames' side data. It includes HDR metadata (the brightness of the mastering
+        // display), which would make players treat the result as HDR.
         "sidedata=mode=delete",
     ]
     .join(",")

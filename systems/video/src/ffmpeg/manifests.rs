@@ -44,7 +44,7 @@ pub(super) async fn write(directory: &Path, media: &Media) -> io::Result<()> {
     ];
 
     // Also write a master playlist for each audio track. Chromium's player cannot switch languages,
-    // so the page loads the playlist with only the chosen one.
+    // so the web page loads a playlist that contains only the chosen track.
     for track in 0..audio.len().max(1) {
         let only = audio.get(track..=track).unwrap_or_default();
         files.push((format!("master-{track}.m3u8"), master(&renditions, only, &[])));
@@ -70,7 +70,7 @@ async fn peak(directory: &Path, stream: usize) -> io::Result<u64> {
     let mut peak = 0;
     for (number, seconds) in (1..).zip(durations(&playlist)) {
         let bytes = fs::metadata(directory.join(media::segment(stream, number))).await?.len();
-        // Count each segment as at least a second long. The last one can be a single key frame,
+        // Count each segment as at least a second long. The last segment can be a single key frame,
         // which would inflate the peak.
         peak = peak.max((8.0 * bytes as f64 / seconds.max(1.0)) as u64);
     }
@@ -126,8 +126,9 @@ fn one_segment(file: &str, seconds: f64) -> String {
     )
 }
 
-/// Replaces the duration in a DASH manifest with the exact one. ffmpeg rounds it down to a tenth of
-/// a second, which cuts off the end, and leaves nothing of a video with a single frame.
+/// Replaces the duration in a DASH manifest with the exact one. ffmpeg rounds the duration down to
+/// a tenth of a second. That cuts off the end of a video, and gives a single-frame video a duration
+/// of zero.
 fn with_duration(dash: &str, seconds: f64) -> String {
     const NAME: &str = "mediaPresentationDuration=\"";
     let replaced = dash.split_once(NAME).and_then(|(before, rest)| {

@@ -1,4 +1,4 @@
-//! Finds out what an original contains, and rejects files that cannot become a video.
+//! Finds out what an uploaded file contains, and rejects files that cannot become a video.
 
 use std::io;
 use std::path::Path;
@@ -28,8 +28,8 @@ const MAX_REPEATS: f64 = 100.0;
 /// The timeout for reading the whole file.
 const TIME_LIMIT: Duration = Duration::from_secs(600);
 
-/// The maximum size of ffprobe's output that is kept. It needs a limit because the tags in a file
-/// can have any size.
+/// How many bytes of ffprobe's output to keep. There has to be a limit, because the metadata tags
+/// in a file can have any size.
 const MAX_OUTPUT: usize = 1 << 20;
 
 const ENTRIES: &str = "format=format_name,duration:\
@@ -45,7 +45,7 @@ pub(crate) async fn probe(directory: &Path, memory: u64) -> Result<Source, Failu
     let description = describe(directory, limits).await?;
 
     let mut audio = streams(&description, "audio");
-    // Drop tracks without a sample rate, because broadcasts declare tracks that they do not use.
+    // Drop tracks without a sample rate, because TV recordings declare tracks that they do not use.
     audio.retain(|stream| number(&stream["sample_rate"]).is_some());
     // Put the default track first. Not all players respect the default flag, but all of them fall
     // back to the first track.
@@ -74,8 +74,8 @@ pub(crate) async fn probe(directory: &Path, memory: u64) -> Result<Source, Failu
         track.start = stream.start.unwrap_or(0.0);
     }
 
-    // Leave subtitle tracks that end beyond the limit out of the duration, because one stray
-    // subtitle is no reason to reject a video.
+    // When computing the duration, ignore subtitle tracks that end after `MAX_SECONDS`. One stray
+    // subtitle is no reason to reject a video as too long.
     let (essential, texts) = scan.streams.split_at(1 + audio.len());
     let texts = texts.iter().filter(|stream| stream.end <= MAX_SECONDS);
     let seconds = essential.iter().chain(texts).map(|stream| stream.end).fold(0.0, f64::max);
@@ -212,8 +212,8 @@ fn stated_seconds(format: &Value, video: &Value) -> Option<f64> {
     }
 }
 
-/// Returns whether the original is a WMV file that is smaller than its header says. ffmpeg does not
-/// report that.
+/// Returns whether the uploaded file is a WMV file that is more than 2% smaller than its header
+/// says. ffmpeg does not report such truncation.
 async fn is_truncated_wmv(directory: &Path) -> io::Result<bool> {
     // The GUIDs of the Header Object and the File Properties Object, from the ASF specification,
     // 3.1 and 3.2.

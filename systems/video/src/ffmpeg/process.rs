@@ -11,7 +11,7 @@ use tokio::time::timeout;
 
 use crate::error::Failure;
 
-/// The file name of the original in the work directory. It has no extension, so that ffmpeg detects
+/// The name of the uploaded file in the work directory. It has no extension, so that ffmpeg detects
 /// the format from the content alone.
 pub(crate) const ORIGINAL: &str = "original";
 
@@ -83,15 +83,15 @@ pub(super) struct Outcome {
 }
 
 impl Outcome {
-    /// Returns an error that blames the file if the program has failed. `task` is the verb for the
-    /// message, such as `read`.
+    /// Returns an error that blames the file if the program has failed. `task` is a verb such as
+    /// `read`, which completes the message "ffmpeg cannot … the file".
     pub(super) fn check(&self, task: &str) -> Result<(), Failure> {
         if self.is_success {
             return Ok(());
         }
 
-        // Strip the prefix of ffmpeg's message. It contains a component's name and memory address,
-        // which the owner must not see.
+        // Strip the prefix of ffmpeg's message. The prefix contains a component's name and memory
+        // address, which must not be shown to the user who uploaded the video.
         let first = self.errors.lines().next().unwrap_or("it gives no reason");
         let first = first.rsplit("] ").next().unwrap_or(first).replace(char::is_control, " ");
         Err(Failure::file(format!("ffmpeg cannot {task} the file: {first:.200}")))
@@ -153,8 +153,8 @@ pub(super) async fn run(
 }
 
 fn is_server_fault(message: &str) -> bool {
-    // Blame the server for an I/O error only if it is about writing. A truncated input causes the
-    // same error while ffmpeg reads.
+    // Blame the server for an I/O error only if the message mentions writing. A truncated upload
+    // also causes an I/O error, but while ffmpeg reads.
     let is_failed_write = message.contains("Input/output error") && message.contains("writ");
     is_failed_write || SERVER_FAULTS.iter().any(|fault| message.contains(fault))
 }
@@ -184,8 +184,9 @@ fn has_crashed(_: ExitStatus) -> bool {
 async fn messages(pipe: ChildStderr, memory: u64) -> Result<String, Failure> {
     let mut start = String::new();
     let lines = each_line(pipe, |line| {
-        // If the encoder fails to open without an earlier message, it is out of memory. x264
-        // explains every failure except when it cannot allocate a thread.
+        // If the encoder fails to open and there was no earlier error message, assume that it is
+        // out of memory. x264 prints a reason for every failure, except when it cannot allocate a
+        // thread.
         let is_unexplained = start.is_empty() && line.contains("while opening encoder");
         // Fail right away. Left alone, ffmpeg could continue for hours, skip a part of the file,
         // and report success.

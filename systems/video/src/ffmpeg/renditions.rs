@@ -6,11 +6,12 @@ use crate::media::Rendition;
 const FRAMES: [(f64, f64); 4] =
     [(640.0, 360.0), (1280.0, 720.0), (1920.0, 1080.0), (3840.0, 2160.0)];
 
-/// The bit rate of 360p. With audio, its first segment takes about 1.3 s at 1 Mbit/s.
+/// The bit rate of the 360p rendition, in kbit/s. Its first segment, including audio, takes about
+/// 1.3 s to download at 1 Mbit/s.
 const KBIT_OF_360P: f64 = 500.0;
 
-/// Returns the renditions from 360p up to the size of the original. No rendition is larger than the
-/// original.
+/// Returns the renditions from 360p up to the size of the original, but at most 4K. No rendition is
+/// larger than the original.
 pub(super) fn choose(width: f64, height: f64) -> Vec<Rendition> {
     let mut renditions: Vec<_> = FRAMES.map(|frame| fit(width, height, frame)).into();
     renditions.dedup_by_key(|rendition| (rendition.width, rendition.height));

@@ -1,17 +1,18 @@
 //! Finds the real end of each stream by reading all packets, without decoding them.
 //!
 //! The headers cannot be trusted for this. Browser recordings state no duration, Matroska states
-//! only one for all streams, and an attacker can state anything. We read the packets with ffmpeg
-//! rather than ffprobe, because ffmpeg repairs jumps in the timestamps just as it does when it
-//! transcodes. ffprobe would report two concatenated recordings as only as long as one of them.
+//! one duration for all streams, and an attacker can state anything. We read the packets with
+//! ffmpeg rather than ffprobe, because ffmpeg repairs jumps in the timestamps just as it does when
+//! it transcodes. If a file consists of two concatenated recordings, ffprobe would report the
+//! length of only one.
 
 use std::path::Path;
 
 use super::process::{self, Limits, ORIGINAL};
 use crate::error::Failure;
 
-/// The flags of a packet, for a key frame, a truncated or damaged packet, and a packet that an edit
-/// list hides.
+/// Packet flags. `KEY` marks a key frame, `CORRUPT` a truncated or damaged packet, and `DISCARD` a
+/// packet that the file's edit list hides.
 const KEY: u32 = 1;
 const CORRUPT: u32 = 2;
 const DISCARD: u32 = 4;
@@ -53,8 +54,8 @@ pub(super) async fn scan(
 }
 
 impl Scan {
-    /// Reads a line such as `#tb 0: 1/1000`, or a packet: stream, DTS, PTS, duration, size,
-    /// checksum, and `F=FLAGS`.
+    /// Parses one line of ffmpeg's output. The line is either a time base such as `#tb 0: 1/1000`,
+    /// or a packet with these fields: stream, DTS, PTS, duration, size, checksum, and `F=FLAGS`.
     fn read(&mut self, line: &str) -> Option<()> {
         if let Some(line) = line.strip_prefix("#tb ") {
             let (stream, time_base) = line.split_once(": ")?;

@@ -1,4 +1,5 @@
-//! What a probe has found in an original, and what it will cost to transcode.
+//! The properties of an uploaded video file, and an estimate of the CPU time needed to transcode
+//! it.
 
 use serde::{Deserialize, Serialize};
 
@@ -14,21 +15,22 @@ const PIXELS_PER_SECOND: f64 = 70e6;
 const DECODING: f64 = 0.25;
 const TONE_MAPPING: f64 = 4.0;
 
-/// The minimum cost of a frame, in pixels. Even a tiny frame costs this much.
+/// The minimum pixel count that the cost estimate assumes for a frame, because even a tiny frame
+/// takes some CPU time.
 const MIN_PIXELS: f64 = 10_000.0;
 
-/// The CPU seconds for one second of an audio track.
+/// The CPU seconds that it takes to transcode one second of an audio track.
 const AUDIO: f64 = 0.02;
 
-/// The CPU seconds for storing one second of a stream's segments.
+/// The CPU seconds that it takes to store one second of one video or audio stream.
 const STORING: f64 = 0.005;
 
-/// The properties of an original, as the probe has found them. They are stored in jobs, so a new
-/// version of this type must still be able to read the old format.
+/// The properties of an uploaded video file, as found by the `probe` module. They are stored in
+/// queued jobs, so a new version of this type must still be able to read the old format.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Source {
     pub(super) picture: Picture,
-    /// The default track comes first.
+    /// The audio tracks, with the default track first.
     pub(super) audio: Vec<Track>,
     pub(super) subtitles: Vec<Track>,
     /// The duration of the longest stream, rounded to whole frames.
@@ -103,7 +105,7 @@ impl Source {
 
 #[cfg(test)]
 impl Source {
-    /// Returns a recording with one audio track, in 16:9.
+    /// Returns the properties of a 16:9 video with one audio track.
     pub(crate) fn example(height: u32, frame_rate: u32, seconds: u32, is_hdr: bool) -> Self {
         let width = f64::from(height * 16 / 9);
         let height = f64::from(height);

@@ -21,8 +21,8 @@ const SEGMENT_SECONDS: f64 = 2.0;
 const MIN_LAST_SEGMENT_SECONDS: f64 = 0.9;
 
 /// The maximum duration of an audio segment. ffmpeg cuts the audio wherever it cuts the video, and
-/// also after this time. No video segment is this long, so the audio gets no extra cuts that could
-/// leave a tiny last segment.
+/// also whenever an audio segment reaches this duration. No video segment is this long, so the
+/// audio gets no extra cuts that could leave a tiny last segment.
 const MAX_AUDIO_SEGMENT_SECONDS: f64 = 2.0 * SEGMENT_SECONDS;
 
 const THUMBNAIL_SECONDS: u32 = 10;
@@ -122,7 +122,8 @@ fn command(source: &Source, renditions: &[Rendition]) -> Vec<String> {
     }
 
     // These options apply to every output. They strip the metadata, in which phones store the
-    // location of the recording, and cut all the padded streams at the same time.
+    // location of the recording. Our filters pad the audio and video streams, so `-t` cuts them all
+    // to the same duration.
     let each = format!("-map_metadata -1 -map_chapters -1 -t {:.6}", source.seconds);
     let outputs = outputs.join(&format!(" {each} "));
     let graph = filters::graph(source, renditions);
@@ -130,8 +131,8 @@ fn command(source: &Source, renditions: &[Rendition]) -> Vec<String> {
     let line =
         format!("-nostdin -progress pipe:1 {threads} -filter_complex {graph} {each} {outputs}");
 
-    // Split the line into arguments. Only the list of adaptation sets needs spaces inside an
-    // argument, and it uses `|` for them.
+    // Split the line into arguments. The value of `-adaptation_sets` is the only argument that must
+    // contain spaces, so it was written with `|` in their place.
     line.split_whitespace().map(|word| word.replace('|', " ")).collect()
 }
 
@@ -183,8 +184,8 @@ fn codecs(source: &Source) -> String {
     let frames = (source.frame_rate * SEGMENT_SECONDS).ceil();
     let last_start = source.seconds - MIN_LAST_SEGMENT_SECONDS;
     let key_frames = format!("expr:not(mod(n,{frames}))*lte(t,{last_start:.3})");
-    // Make the maximum interval longer than a segment, so that the encoder adds no key frames of
-    // its own.
+    // Make the maximum key frame interval (`-g`) longer than a segment, so that the encoder adds no
+    // key frames of its own.
     let max_interval = 2.0 * frames;
 
     format!(
@@ -194,11 +195,11 @@ fn codecs(source: &Source) -> String {
 }
 
 fn bit_rate(at: usize, Rendition { kbit, .. }: Rendition) -> String {
-    // Set the level for tiny pictures. x264 would choose level 1b, which dash.js cannot play in
-    // Chromium.
+    // Set the H.264 level explicitly for tiny pictures. Otherwise, x264 would choose level 1b,
+    // which dash.js cannot play in Chromium.
     let level = if kbit < 200 { format!("-level:v:{at} 3.0") } else { String::new() };
     // Start with the rate control buffer half full. A full buffer would make the first segment the
-    // largest, and players wait for all of it before they start.
+    // largest, and players download that whole segment before they start.
     let start = format!("-rc_init_occupancy:v:{at} {}k", kbit / 2);
 
     format!("-maxrate:v:{at} {kbit}k -bufsize:v:{at} {kbit}k {start} {level}")

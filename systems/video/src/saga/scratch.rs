@@ -1,4 +1,4 @@
-//! The temporary directory in which ffmpeg works. Its worker holds a file lock on it, so a
+//! The temporary directory in which ffmpeg works. A worker holds a file lock on its directory, so a
 //! directory that is not locked has been abandoned.
 
 use std::fs::{self, File};
@@ -63,7 +63,8 @@ impl Scratch {
         Ok(names)
     }
 
-    /// Returns the total size of the files that ffmpeg has written.
+    /// Returns the total size of the files that ffmpeg has written, counting each as at least
+    /// `MIN_SIZE` bytes.
     pub(super) async fn output_size(&self) -> io::Result<u64> {
         let path = self.path.clone();
         // Skip files that have disappeared, because ffmpeg renames files while it runs.

@@ -7,7 +7,7 @@ use testing::{ok, status};
 use crate::support::{NO_WORKER, SAMPLE, User, get, http, new_data, start};
 
 #[tokio::test]
-async fn only_the_owner_sees_continues_or_deletes_a_video() {
+async fn only_the_owner_can_see_resume_or_delete_an_upload() {
     let node = start(&new_data(), &NO_WORKER);
     let ada = User::new(&node, "ada").await;
     let bob = User::new(&node, "bob").await;

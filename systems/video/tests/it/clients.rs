@@ -1,4 +1,5 @@
-//! Tests with third-party clients and with the page. The tests with video players are in `files`.
+//! Tests with third-party clients and with the service's web page. The tests with video players are
+//! in the `files` module.
 
 use std::fs;
 
@@ -29,14 +30,14 @@ async fn tus_js_client_continues_after_its_connection_breaks() {
 }
 
 #[tokio::test]
-async fn the_sample_plays_without_ffmpeg_and_the_slider_lowers_its_quality() {
+async fn the_sample_video_plays_without_ffmpeg_and_the_bandwidth_slider_lowers_the_quality() {
     let tools = Tools::without_ffmpeg();
     let node = tools.start(&new_data(), &[]);
     client("video-sample.mjs", &[&node.url("")]);
 }
 
 #[tokio::test]
-async fn uploads_error_messages_and_reactions_work_on_the_page() {
+async fn uploads_error_messages_and_reactions_work_on_the_web_page() {
     let Some(file) = tiny_clip() else { return };
     let directory = Data::local();
     let (node, _worker) = start_nodes(&new_data(), &[]);

@@ -1,4 +1,5 @@
-//! Describes the video service's routes and its probe to the conformance suite.
+//! Describes the video service to the conformance suite: its routes, and a probe that checks
+//! whether the service works.
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use serde_json::{Value, json};
@@ -9,8 +10,8 @@ use testing::{ensure, is_long};
 
 use crate::support::VIDEO;
 
-/// The number of bytes that one user can cause to be stored. It covers the quota of 5 MB, plus the
-/// rows and index entries that the user's rate limit allows during an attack.
+/// The most bytes that one user may cause to be stored. It covers the quota of 5 MB, plus the
+/// database rows and index entries that an attacking user can create within the rate limit.
 const STORED: u64 = 8_000_000;
 
 #[test]
@@ -46,8 +47,8 @@ impl System for Video {
             description = description
                 .depends_on(Dependency::Postgres, "db_up")
                 .depends_on(Dependency::Peer, "db_nodes");
-            // Use S3 only in long runs, because its server is slow to start. Otherwise, the nodes
-            // share a directory next to their data directories.
+            // Use S3 only if `VOUSSOIR_LONG` is set, because the S3 server is slow to start.
+            // Otherwise, the nodes share a directory next to their data directories.
             description = if is_long() {
                 description.depends_on(Dependency::S3, "objects_up")
             } else {
@@ -155,8 +156,8 @@ async fn create(client: &Client, title: &str, length: u64) -> Result<String> {
     Ok(location.replace("/uploads/", ""))
 }
 
-/// Deletes old unfinished uploads. Each probe that is interrupted by a fault leaves one behind, and
-/// a user can only have 20.
+/// Deletes old unfinished uploads. Each call of `probe` that a fault interrupts leaves an upload
+/// behind, and a user can have only 20 unfinished uploads.
 async fn delete_leftovers(client: &Client) -> Result {
     let unfinished: Vec<Value> = serde_json::from_slice(&client.ok("GET /unfinished").await?.body)?;
     for id in unfinished.iter().skip(10).filter_map(|video| video["id"].as_str()) {

@@ -1,5 +1,6 @@
-//! Tests in which PostgreSQL fails over to a standby that is missing a video, so the next video
-//! gets the same position again.
+//! Tests in which PostgreSQL fails over to a standby that is missing the last video. The next video
+//! then reuses the lost video's sequence number (`Position`), which the search index has already
+//! passed.
 
 use testing::{Postgres, Program, eventually};
 
@@ -21,7 +22,7 @@ async fn outrun_standby(server: &Postgres, file: &[u8]) -> Program {
     node
 }
 
-/// Publishes a video, and returns whether the search learns its title.
+/// Publishes a video, and returns whether the search index picks up its title.
 async fn finds_next_video(node: &Program, file: &[u8]) -> bool {
     let ada = User::new(node, "ada").await;
     ada.publish("quokka", file).await;
@@ -35,7 +36,7 @@ async fn finds_next_video(node: &Program, file: &[u8]) -> bool {
 }
 
 #[tokio::test]
-async fn the_search_finds_the_next_video_if_the_node_was_restarted() {
+async fn after_a_failover_search_finds_a_new_video_if_the_node_was_restarted() {
     let Some(server) = Postgres::start() else { return };
     let Some(file) = tiny_clip() else { return };
     let mut node = outrun_standby(&server, &file).await;
@@ -48,7 +49,7 @@ async fn the_search_finds_the_next_video_if_the_node_was_restarted() {
 }
 
 #[tokio::test]
-async fn the_search_misses_the_next_video_if_the_node_was_not_restarted() {
+async fn after_a_failover_search_misses_a_new_video_if_the_node_was_not_restarted() {
     let Some(server) = Postgres::start() else { return };
     let Some(file) = tiny_clip() else { return };
     let node = outrun_standby(&server, &file).await;

@@ -70,7 +70,7 @@ async fn crashes_under_load_lose_nothing_that_was_acknowledged() {
 }
 
 #[tokio::test]
-async fn a_clock_that_jumps_by_a_year_loses_no_upload_and_changes_no_order() {
+async fn a_clock_jump_of_a_year_loses_no_upload_and_keeps_videos_in_upload_order() {
     let Some(file) = tiny_clip() else { return };
     let Some(clock) = FakeClock::new("+0") else { return };
     // Store the objects in a directory, because S3 would reject the requests of a node with a wrong
@@ -147,8 +147,8 @@ async fn proxy(store: &str) -> (String, watch::Sender<bool>) {
     (url, switch)
 }
 
-/// With PostgreSQL, the server stops answering. That is not possible with SQLite, so the test
-/// renames the `videos` table instead.
+/// To simulate the outage, the test makes PostgreSQL stop answering. That is not possible with
+/// SQLite, so there it renames the `videos` table instead.
 #[tokio::test(flavor = "multi_thread")]
 async fn cached_segments_keep_playing_while_the_database_is_down() {
     let data = Data::new();
@@ -169,8 +169,8 @@ async fn cached_segments_keep_playing_while_the_database_is_down() {
     } else {
         open_db(&data).await.execute(sql!("alter table videos rename to lost")).await.unwrap();
     }
-    // Wait until the cached answer has expired. For its first 5 s, a node would use it even without
-    // an outage.
+    // Wait until the node's cached database result has expired. For the first 5 s, the node would
+    // use that result even without an outage, so the downloads below would prove nothing.
     let expiry = sleep(Duration::from_secs(6));
     let (listing, ()) = tokio::join!(status(http().get(node.url("/videos"))), expiry);
     assert_eq!(listing, 503);
@@ -203,7 +203,8 @@ fn restore_backup_of(data: &Data) -> impl FnOnce() -> Program + use<> {
     let restored = Data::new();
     let backup = place.directory().join("backup");
     assert!(data.back_up(VIDEO, &backup));
-    // A backup does not contain the objects in S3, so the restored node keeps using the same ones.
+    // A backup does not contain the objects in S3, so the restored node uses the original node's
+    // bucket.
     let objects = data.objects().map(String::from);
 
     move || {
@@ -218,7 +219,7 @@ fn restore_backup_of(data: &Data) -> impl FnOnce() -> Program + use<> {
 }
 
 #[tokio::test]
-async fn a_restored_backup_plays_and_continues_its_uploads() {
+async fn after_restoring_a_backup_videos_play_and_uploads_can_be_resumed() {
     let Some(file) = tiny_clip() else { return };
     let data = new_data();
     let node = start(&data, &NO_WORKER);

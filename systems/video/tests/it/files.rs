@@ -13,7 +13,7 @@ use crate::tools::{TINY, clip, clip_in, streams};
 /// The color that the HDR test files show, as it is before the conversion to HDR.
 const RED: [u8; 3] = [0xa0, 0x30, 0x20];
 
-/// A user who uploads files, and the videos that they have become.
+/// A user who uploads test files, and the videos that were published from those files.
 struct Library {
     node: Program,
     user: User,
@@ -27,8 +27,8 @@ impl Library {
         clip_in(&self.directory, arguments).unwrap()
     }
 
-    /// Publishes a file whose longest stream lasts `seconds`. Checks that the video's description,
-    /// its DASH manifest, and each of its streams have that duration.
+    /// Publishes a file whose longest stream lasts `seconds`. Checks that the video's JSON
+    /// metadata, its DASH manifest, and each of its HLS playlists give that duration.
     async fn publish(&mut self, title: &str, file: &[u8], seconds: f64) -> Value {
         let video = self.user.publish(title, file).await;
         let mut durations = vec![video["media"]["seconds"].as_f64().unwrap()];
@@ -76,7 +76,8 @@ impl Library {
         durations.map(|seconds| seconds.trim_end_matches(',').parse().unwrap()).collect()
     }
 
-    /// Returns the sizes of the pictures that ffprobe finds in HLS.
+    /// Returns the width and height of each video stream that ffprobe finds in the HLS master
+    /// playlist.
     fn sizes(&self, video: &Value) -> Value {
         let mut pictures = streams(&self.url(video, "master.m3u8"));
         pictures.retain(|stream| stream["codec_type"] == "video");
@@ -140,7 +141,7 @@ async fn a_video_lasts_as_long_as_its_longest_stream_and_plays_to_its_end() {
 }
 
 #[tokio::test]
-async fn any_picture_becomes_upright_progressive_sdr_and_plays_to_its_end() {
+async fn rotated_interlaced_hdr_and_odd_sized_videos_are_normalized_and_play_to_the_end() {
     check_and_play(async |library| {
         let odd = "-f lavfi -i testsrc=size=65x49:rate=5:duration=1 -c:v ffv1 a.mkv";
         let video = library.add("Odd size", odd, 1.0).await;
@@ -228,8 +229,8 @@ async fn tracks(library: &mut Library) {
 async fn rotation(library: &mut Library) {
     let mut file = library.make(&format!("{TINY} -metadata location=+48.8+2.2/ a.mov"));
     assert!(file.windows(5).any(|bytes| bytes == b"+48.8"));
-    // Patch the track's matrix to rotate the picture by 90 degrees. No option for that works in all
-    // versions of ffmpeg.
+    // Patch the track's transformation matrix to rotate the picture by 90 degrees. We cannot ask
+    // ffmpeg to do this, because no option works in all of its versions.
     let matrix = file.windows(4).position(|name| name == b"tkhd").unwrap() + 44;
     let turned = [0, 1 << 16, 0, -1 << 16, 0].map(i32::to_be_bytes).concat();
     file[matrix..][..turned.len()].copy_from_slice(&turned);

@@ -8,7 +8,7 @@ use crate::support::{User, new_data, start_nodes};
 use crate::tools::{TINY, Tools, clip};
 
 #[tokio::test]
-async fn a_tiny_file_cannot_take_more_memory_than_the_limit() {
+async fn a_tiny_file_cannot_make_ffmpeg_exceed_the_memory_limit() {
     // This audio has a gap of half an hour. Filling it with silence takes more than 600 MB.
     let gap = "-f lavfi -i sine=duration=1 -af asetpts=PTS+floor(2*T)*1800/TB -c:a flac";
     let Some(gap) = clip(&format!("{TINY} {gap} a.mkv")) else { return };

@@ -13,7 +13,7 @@ use crate::support::{
 };
 use crate::tools::tiny_clip;
 
-/// Adds the file `large.mp4` to the sample, and returns its content.
+/// Adds the file `large.mp4` to the sample video, and returns the file's content.
 async fn add_large_file(data: &Data, size: usize) -> Vec<u8> {
     let content: Vec<_> = (0..=250).collect::<Vec<u8>>().repeat(size / 251);
     let name = format!("{}/large.mp4", &SAMPLE[1..]);
@@ -22,7 +22,7 @@ async fn add_large_file(data: &Data, size: usize) -> Vec<u8> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_thousand_readers_of_a_segment_cause_one_read() {
+async fn a_thousand_requests_for_a_segment_cause_one_object_store_read() {
     let node = start(&new_data(), &["--workers", "0", "--trust", "127.0.0.1", "--bandwidth", "0"]);
     let client = http();
     let url = node.url(&format!("{SAMPLE}/1-3.m4s"));
@@ -45,7 +45,7 @@ async fn a_thousand_readers_of_a_segment_cause_one_read() {
 }
 
 #[tokio::test]
-async fn a_missing_segment_is_not_read_for_each_request() {
+async fn a_missing_segment_is_not_looked_up_in_the_object_store_for_each_request() {
     let node = start(&new_data(), &NO_WORKER);
     let start = Instant::now();
     for _ in 0..50 {
@@ -149,13 +149,13 @@ async fn range_requests_work_across_cache_block_boundaries() {
 }
 
 #[tokio::test]
-async fn the_downloads_of_a_viewer_share_one_bandwidth() {
+async fn the_downloads_of_a_viewer_share_one_bandwidth_limit() {
     let data = new_data();
     let node = start(&data, &["--workers", "0", "--bandwidth", "1000"]);
     add_large_file(&data, 31_500).await;
 
-    // At the effective bandwidth, each round takes about a second or more. Choosing 10,000 kbit/s
-    // must not raise the node's limit of 1,000.
+    // Each round of downloads should take about a second or more at the bandwidth limit that
+    // applies. Asking for 10,000 kbit/s in the URL must not raise the node's limit of 1,000 kbit/s.
     for (prefix, downloads) in [("", 4), ("/kbit/10000", 4), ("/kbit/300", 2)] {
         let path = format!("{prefix}{SAMPLE}/large.mp4");
         let start = Instant::now();

@@ -52,7 +52,7 @@ async fn paging_and_search_work_with_thousands_of_videos() {
 }
 
 #[tokio::test]
-async fn a_like_counts_once_and_immediately_on_all_nodes() {
+async fn a_repeated_like_counts_once_and_is_immediately_visible_on_other_nodes() {
     let data = new_data();
     let first = start(&data, &NO_WORKER);
     let second = start(&data, &NO_WORKER);

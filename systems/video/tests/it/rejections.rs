@@ -39,8 +39,8 @@ async fn an_unusable_file_fails_with_a_reason_and_leaves_no_objects() {
         (clip(&format!("{TINY} -frames 1 a.png")).unwrap(), "not a video"),
         (clip("-f lavfi -i sine=duration=1 a.m4a").unwrap(), "no picture"),
         (long_clip(15_000).unwrap(), "too long"),
-        // This tiny file becomes thousands of segments, each of which counts as at least one disk
-        // block.
+        // This tiny file exceeds the quota, because it becomes thousands of segments, and each is
+        // charged at least one disk block.
         (clip("-f lavfi -i color=size=16x16:rate=1/3600 -frames 2 a.mkv").unwrap(), "your quota"),
     ];
     for output in ["-movflags +faststart a.mp4", "a.mkv", "a.avi", "a.flv", "a.wmv"] {
@@ -54,9 +54,9 @@ async fn an_unusable_file_fails_with_a_reason_and_leaves_no_objects() {
         assert_rejected(&data, &ada, &file, reason).await;
     }
 
-    // The rejected files use no quota, so another upload can reserve all but the clip's own size.
-    // The clip's output must then be rejected, even though it is finished before the first periodic
-    // size check.
+    // The rejected files use no quota, so a new upload can reserve all of it except the size of one
+    // clip. That leaves no room for the clip's transcoded output. The clip must be rejected, even
+    // though transcoding ends before the first periodic size check.
     let file = tiny_clip().unwrap();
     ada.create("Large", QUOTA - file.len()).await;
     assert_rejected(&data, &ada, &file, &format!("the {} bytes that are free", file.len())).await;
@@ -71,7 +71,7 @@ async fn a_file_that_crashes_ffmpeg_is_not_tried_again() {
 }
 
 #[tokio::test]
-async fn a_video_cannot_take_the_space_that_an_upload_has_reserved_meanwhile() {
+async fn transcoding_cannot_use_quota_that_another_upload_has_reserved_meanwhile() {
     let wait = "while [ ! -e $here/go ]; do sleep 0.1; done";
     let Some(tools) = Tools::with_ffmpeg(wait) else { return };
     let data = new_data();
@@ -88,12 +88,12 @@ async fn a_video_cannot_take_the_space_that_an_upload_has_reserved_meanwhile() {
 }
 
 #[tokio::test]
-async fn only_the_newest_100_rejected_videos_are_kept() {
+async fn only_the_newest_100_rejected_videos_are_kept_unless_the_original_file_remains() {
     let data = new_data();
     let node = start(&data, &NO_WORKER);
     let db = open_db(&data).await;
-    // Insert 110 failed videos. `1 / n` gives only the oldest one a size, which means that it still
-    // has its original and must be kept.
+    // Insert 110 failed videos. The integer division `1 / n` gives the oldest one size 1, and all
+    // others size 0. A video with a size still has its original file, and must be kept.
     let failures = sql!(
         "with recursive numbers(n) as (select 1 union all select n + 1 from numbers where n < 110)
          insert into videos(id, owner, title, state, size, number)
@@ -131,7 +131,7 @@ async fn an_upload_cannot_make_ffmpeg_read_other_files_or_addresses() {
 /// ffmpeg itself lets a concat file refer to files in the same directory, so only our list of
 /// allowed formats stops this attack.
 #[tokio::test]
-async fn a_concat_file_cannot_even_read_its_own_directory() {
+async fn a_concat_file_cannot_make_ffmpeg_read_files_in_the_same_directory() {
     let Some(tools) = Tools::with_ffmpeg("") else { return };
     fs::write(tools.path("secret.mp4"), tiny_clip().unwrap()).unwrap();
     tools.wrap("ffprobe", "ln -s $here/secret.mp4 .");

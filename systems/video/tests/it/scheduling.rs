@@ -1,4 +1,5 @@
-//! Users share the workers by the cost of their videos.
+//! Tests that users share the workers fairly, based on the estimated time to transcode their
+//! videos.
 
 use std::fs;
 use std::time::{Duration, Instant};
@@ -10,8 +11,8 @@ use testing::{Data, eventually, installed, is_long, status};
 use crate::support::{User, new_data, open_db, start};
 use crate::tools::{Tools, long_clip, tiny_clip};
 
-/// Returns tools with a fake ffmpeg for 360p videos. It logs the video's duration, waits until the
-/// file `go` exists, and then crashes. Hours of video thus take no CPU time.
+/// Returns tools in which ffmpeg is faked for 360p videos. The fake logs the video's duration,
+/// waits until the file `go` exists, and then crashes. Hours of video thus take no CPU time.
 fn tools_that_hold_360p() -> Option<Tools> {
     Tools::with_ffmpeg(
         r#"case "$*" in *scale=640*)
@@ -58,8 +59,9 @@ async fn a_short_clip_starts_while_three_other_users_have_hours_queued() {
     let start = Instant::now();
     ada.publish("Clip", &file).await;
     println!("the clip was published after {:.1?}", start.elapsed());
-    // The README requires only that the clip starts within 10 s. In a long run, which has no other
-    // load, it is even published in that time.
+    // The README requires only that transcoding of the clip starts within 10 s. With
+    // `VOUSSOIR_LONG`, the machine has no other load, so the clip must even be published in that
+    // time.
     if is_long() {
         assert!(start.elapsed() < Duration::from_secs(10));
     } else {
@@ -69,7 +71,7 @@ async fn a_short_clip_starts_while_three_other_users_have_hours_queued() {
 }
 
 #[tokio::test]
-async fn users_get_equal_shares_of_the_estimated_cost() {
+async fn users_get_equal_shares_of_the_estimated_transcoding_time() {
     let Some(tools) = tools_that_hold_360p() else { return };
     let data = new_data();
     let node = tools.start(&data, &[]);
@@ -91,7 +93,7 @@ async fn users_get_equal_shares_of_the_estimated_cost() {
 }
 
 #[tokio::test]
-async fn a_user_keeps_only_one_worker_of_a_queue_busy_on_all_nodes() {
+async fn a_user_occupies_at_most_one_worker_per_queue_across_all_nodes() {
     let Some(tools) = tools_that_hold_360p() else { return };
     let data = new_data();
     let nodes = [(); 2].map(|()| tools.start(&data, &[]));
@@ -110,7 +112,7 @@ async fn a_user_keeps_only_one_worker_of_a_queue_busy_on_all_nodes() {
 }
 
 #[tokio::test]
-async fn every_video_is_processed_while_two_nodes_add_and_delete_others() {
+async fn kept_videos_are_processed_although_two_nodes_upload_and_delete_other_videos() {
     if !installed("ffmpeg") {
         return;
     }

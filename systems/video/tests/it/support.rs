@@ -22,8 +22,8 @@ pub(crate) fn start(data: &Data, options: &[&str]) -> Program {
     Program::start(VIDEO, data, &[&PASSWORD, options].concat())
 }
 
-/// Starts a node for requests. With PostgreSQL, also starts a second node, which does all the
-/// transcoding.
+/// Starts a node that serves the test's requests. With PostgreSQL, also starts a second node, which
+/// does all the transcoding.
 pub(crate) fn start_nodes(data: &Data, options: &[&str]) -> (Program, Option<Program>) {
     if is_postgres(data) {
         (start(data, &[&NO_WORKER, options].concat()), Some(start(data, options)))
@@ -108,7 +108,7 @@ impl User {
         Self { token: text(&ok(request).await["token"]).to_owned(), url: node.url("") }
     }
 
-    /// Creates another user. This user must be an operator.
+    /// Creates another user. `self` must be an operator.
     pub(crate) async fn add_user(&self, name: &str) -> Self {
         let account = ok(self.request("POST /accounts").json(&json!({ "name": name }))).await;
         Self { token: text(&account["token"]).to_owned(), ..self.clone() }

@@ -13,8 +13,8 @@ use crate::support::{PASSWORD, VIDEO};
 /// The ffmpeg input options for a clip that costs next to nothing to transcode.
 pub(crate) const TINY: &str = "-f lavfi -i testsrc=size=64x48:rate=5:duration=3";
 
-/// Runs ffmpeg, and returns the content of the output file, whose name is the last of the
-/// `arguments`. In the arguments, `{}` stands for `directory`.
+/// Runs ffmpeg, and returns the content of its output file. The last word of `arguments` is the
+/// name of that file, and `{}` in `arguments` stands for `directory`.
 pub(crate) fn clip_in(directory: &Data, arguments: &str) -> Option<Vec<u8>> {
     let (arguments, name) = arguments.rsplit_once(' ').unwrap();
     let line = format!("-v error -y {arguments} {{}}/{name}");
@@ -109,7 +109,8 @@ impl Tools {
         self.0.directory().join(name)
     }
 
-    /// Waits until ffmpeg has begun, and returns a check of whether it still runs.
+    /// Waits until ffmpeg has started, and returns a closure that tells whether that process is
+    /// still running.
     pub(crate) async fn until_ffmpeg_runs(&self) -> impl Fn() -> bool + use<> {
         eventually("ffmpeg runs", async || self.last_ffmpeg().is_some()).await;
         let pid = self.last_ffmpeg().unwrap();

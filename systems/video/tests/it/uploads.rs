@@ -1,4 +1,4 @@
-//! The rules of tus, and the limits of uploads.
+//! Tests the tus protocol for resumable uploads, and the limits on uploads.
 
 use std::time::{Duration, Instant};
 
@@ -18,15 +18,15 @@ pub(crate) async fn original(data: &Data, id: &str) -> Vec<u8> {
     let objects = objects(data);
     let mut original = Vec::new();
     for name in names {
-        // Ignore an object that has disappeared, because a request that loses a race deletes its
-        // object.
+        // Skip an object that has disappeared since we listed it. When two requests upload the same
+        // part, the one that loses the race deletes its object.
         original.extend_from_slice(&objects.get(&name).await.unwrap_or_default());
     }
     original
 }
 
 #[tokio::test]
-async fn another_node_continues_after_the_last_byte_of_a_broken_connection() {
+async fn an_upload_resumes_on_another_node_after_the_last_byte_of_a_broken_connection() {
     let data = new_data();
     let first = start(&data, &NO_WORKER);
     let second = start(&data, &NO_WORKER);
@@ -44,8 +44,9 @@ async fn another_node_continues_after_the_last_byte_of_a_broken_connection() {
     assert!(original(&data, &id).await == file);
 }
 
-/// The silent connections stay open, so the server would only close them after 30 s. There are more
-/// of them than a user has buffers, so they must not hold any.
+/// The silent connections stay open, and the server would only close them after 30 s. The test
+/// opens six, but a user gets only four upload buffers, so it also checks that a silent connection
+/// does not keep its buffer.
 #[tokio::test]
 async fn an_upload_whose_connection_goes_silent_resumes_where_it_stopped() {
     let data = new_data();
@@ -85,7 +86,7 @@ async fn only_one_of_several_concurrent_patches_at_the_same_offset_succeeds() {
 }
 
 #[tokio::test]
-async fn invalid_requests_name_their_field_and_change_nothing() {
+async fn an_invalid_upload_request_changes_nothing_and_the_error_names_the_field() {
     let node = start(&new_data(), &["--workers", "0", "--quota", "1MB"]);
     let ada = User::new(&node, "ada").await;
     let id = ada.create("Cat", 10).await;
@@ -148,7 +149,7 @@ async fn a_user_has_at_most_20_unfinished_videos() {
 }
 
 #[tokio::test]
-async fn tiny_parts_cannot_take_much_more_space_than_the_quota_counts() {
+async fn an_upload_with_too_many_tiny_parts_gets_422_but_can_still_send_its_last_part() {
     let data = new_data();
     let node = start(&data, &NO_WORKER);
     let ada = User::new(&node, "ada").await;

@@ -24,7 +24,7 @@ fn print_random_values() {
 
 /// In Cloudflare Workers, the clocks stand still while code runs.
 #[test]
-fn next_gives_up_if_the_clocks_stand_still() {
+fn snowflake_next_returns_an_error_instead_of_hanging_if_the_clocks_stand_still() {
     let freeze = "const [date, steady] = [Date.now, performance.now];
         const [day, time] = [Date.now(), performance.now()];
         Date.now = () => day;

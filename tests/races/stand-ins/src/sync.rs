@@ -1,5 +1,6 @@
-//! The stand-in for `std::sync`. It leaves out the types that the primitives do not use, so that
-//! code that starts using one fails to compile instead of going unchecked.
+//! The stand-in for `std::sync`. It leaves out the types that the code under test does not use. If
+//! that code starts using such a type, it fails to compile, instead of silently escaping the race
+//! tests.
 
 pub use std::sync::{Arc, LazyLock, Weak};
 
@@ -7,8 +8,8 @@ use shuttle::sync::Condvar;
 
 use crate::{Mutex, switch};
 
-/// Atomics that can switch threads. Shuttle has its own, but tests that run in parallel cannot
-/// share those in a `static`.
+/// Atomics that let the scheduler switch threads before each access. Shuttle has its own atomics,
+/// but tests that run in parallel cannot share those in a `static`.
 pub mod atomic {
     pub use std::sync::atomic::Ordering;
 

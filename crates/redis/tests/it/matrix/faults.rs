@@ -1,4 +1,5 @@
-//! The faults of the matrix, and the servers that they happen to.
+//! The faults that the fault matrix tests inject, and the Redis servers that they are injected
+//! into.
 
 use std::thread::sleep;
 use std::time::Duration;
@@ -7,18 +8,19 @@ use crate::deployment::{self, Certificates, DURABLE, LOGIN, finish_replication, 
 use crate::proxy::Proxy;
 use crate::server::{Server, free_port, wait_until};
 
-/// The duration of an outage. It exceeds every call's timeout, and the time after which calls start
-/// to fail fast.
+/// The duration of an outage. It is longer than every call's timeout, and longer than the time
+/// after which calls start to fail fast.
 const OUTAGE: Duration = Duration::from_millis(2_500);
 
 pub(super) struct Fault {
     pub(super) name: &'static str,
     layout: Layout,
-    /// Whether the fault lasts until the client notices it.
+    /// Whether the client can only notice the fault by making a call. If so, the recovery time is
+    /// measured from the first call after the fault.
     pub(super) is_silent: bool,
     /// How soon after the fault calls must succeed.
     pub(super) recovery: Duration,
-    /// How soon after the fault a removal must have reached all caches.
+    /// How soon after the fault a cache invalidation must have reached all caches.
     #[cfg_attr(not(feature = "cache"), expect(dead_code))]
     pub(super) removal_delay: Duration,
     /// Injects the fault, and returns when it has ended.
@@ -68,8 +70,8 @@ pub(super) const FAULTS: &[Fault] = &[
         old.run(&format!("REPLICAOF 127.0.0.1 {}", new.port()));
         old.run("CLIENT UNPAUSE");
 
-        // Switch the proxy last, as a DNS name would, so that clients get `READONLY` errors
-        // meanwhile.
+        // Point the proxy at the new primary only after a delay, like a slow DNS update, so that
+        // clients get `READONLY` errors in the meantime.
         sleep(Duration::from_millis(500));
         site.proxy().set_target(client_port(new));
     }),
@@ -111,8 +113,8 @@ pub(super) const FAULTS: &[Fault] = &[
     }),
 ];
 
-/// Faults that only cache invalidation is tested against. The other types do not promise to survive
-/// data loss, or to notice the end of a partition immediately.
+/// Faults that only cache invalidation is tested against. The crate's other features do not
+/// guarantee that they survive data loss, or that they notice the end of a partition immediately.
 #[cfg(feature = "cache")]
 pub(super) const INVALIDATION_FAULTS: &[Fault] = &[
     Fault::new("no fault", Layout::Server, |_| {}).without_outage(),
@@ -146,8 +148,8 @@ impl Fault {
         }
     }
 
-    /// Marks a fault during which Redis keeps answering, so removals must arrive as quickly as
-    /// usual.
+    /// Marks a fault during which Redis keeps answering, so cache invalidations must arrive as
+    /// quickly as usual.
     const fn without_outage(self) -> Self {
         Self { removal_delay: Duration::from_millis(250), ..self }
     }
@@ -157,7 +159,8 @@ impl Fault {
     }
 }
 
-/// The servers of one scene. Clients log in as the user of the `operations` page.
+/// The servers for one test run of one fault. Clients log in as the ACL user that the documentation
+/// in `src/operations.rs` recommends.
 pub(super) struct Site {
     pub(super) url: String,
     pub(super) servers: Vec<Server>,
@@ -169,8 +172,8 @@ impl Site {
     pub(super) async fn start(fault: &Fault, uses_tls: bool) -> Option<Self> {
         let certificates = if uses_tls { Some(Certificates::new()?) } else { None };
         let options = || {
-            // Turn off client certificates. Verifying them in the handshakes of all scenes would
-            // keep a core busy.
+            // Turn off client certificates. Verifying them in the TLS handshakes of all test runs
+            // would keep a CPU core busy.
             let tls = certificates.iter().flat_map(|it| {
                 [it.server_options(free_port()), deployment::words("--tls-auth-clients no")]
                     .concat()

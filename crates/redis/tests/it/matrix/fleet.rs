@@ -17,7 +17,7 @@ const PROCESSES: u32 = 1_000;
 
 #[ignore = "needs a quiet machine; `.ci/run long` runs it"]
 #[tokio::test]
-async fn processes_that_start_during_a_stall_lease_one_worker_id_each() {
+async fn processes_that_start_during_a_redis_stall_lease_one_worker_id_each() {
     let Some(server) = server_of_long_run(&[]) else { return };
     skip_first_wait(&server, snowflake::KEY);
     let fleet = connect_fleet(&server.url(), PROCESSES).await;
@@ -90,7 +90,7 @@ mod removals {
 
     #[ignore = "needs a quiet machine; `.ci/run long` runs it"]
     #[tokio::test]
-    async fn a_burst_reaches_all_caches_and_clears_none() {
+    async fn a_burst_of_invalidations_reaches_all_caches_without_clearing_any_cache() {
         let Some(server) = server_of_long_run(&[]) else { return };
         let nodes = start_nodes(&server, Duration::from_millis(100)).await;
 
@@ -99,7 +99,7 @@ mod removals {
 
     #[ignore = "needs a quiet machine; `.ci/run long` runs it"]
     #[tokio::test]
-    async fn rate_limits_work_right_after_a_burst_with_the_recommended_poll_interval() {
+    async fn rate_limits_work_after_a_burst_of_invalidations_at_the_recommended_poll_interval() {
         const RATE: u32 = 100;
         const WATCHED: Duration = Duration::from_secs(5);
 
@@ -116,9 +116,9 @@ mod removals {
         assert!(fallbacks < checks / 20);
     }
 
-    /// Starts nodes that each cache the keys that `deliver_burst` removes, plus one that it does
-    /// not. The starts are staggered, so that the nodes poll at different times, as real processes
-    /// would.
+    /// Starts the nodes, and fills each cache with the keys that `deliver_burst` removes, plus one
+    /// key that must stay. The starts are staggered, so that the nodes poll at different times, as
+    /// real processes would.
     async fn start_nodes(server: &Server, poll_interval: Duration) -> Vec<Node> {
         let fleet = connect_fleet(&server.url(), PROCESSES).await;
         let began = Instant::now();
@@ -151,8 +151,9 @@ mod removals {
         let cleared = nodes.iter().filter(|node| !node.cache().contains_key(&REMOVALS));
         assert_eq!(cleared.count(), 0, "caches were cleared");
 
-        // A node that timed out on a reply would send its removal again, and all other nodes would
-        // read it twice. Check that this is not the norm.
+        // If a node times out waiting for Redis to confirm a removal, it sends the removal again,
+        // and the other nodes receive it twice. Check that, on average, a node receives a removal
+        // less than twice.
         let received: u64 = nodes.iter().map(|node| node.stats().received).sum();
         assert!(received < u64::from(2 * REMOVALS * PROCESSES), "{received} deliveries");
     }

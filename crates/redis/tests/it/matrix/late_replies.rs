@@ -1,7 +1,8 @@
 //! Scenarios in which Redis answers correctly, but later than any timeout.
 //!
-//! Redis runs every command, even if its sender has given up. Each type that retries or polls by
-//! itself must therefore limit how many commands it sends, and must work again afterward.
+//! Redis runs every command, even if the sender has given up. So each of our types that retries or
+//! polls by itself, such as a lock, must limit how many commands it sends. It must also work again
+//! once the delays end.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -20,8 +21,8 @@ use crate::proxy::{self, Proxy};
 use crate::server::Server;
 use crate::{connect, deployment, eventually, options, skip_first_wait, snowflake, try_connect};
 
-/// The delay of each reply. It exceeds the 4 s that a lock waits while Redis is answering other
-/// calls.
+/// The delay of each reply. It has to exceed 4 s, which is how long a lock waits for a reply while
+/// Redis is answering other calls.
 const LATENCY: Duration = Duration::from_millis(4_500);
 const FAULT: Duration = Duration::from_secs(12);
 
@@ -30,8 +31,8 @@ const ROUND_TRIPS: usize = FAULT.as_millis().div_ceil(LATENCY.as_millis()) as us
 /// The number of commands that a task sends during the fault if it gives up on each reply after one
 /// second, which is the timeout for calls on a lease.
 const LEASE_TIMEOUTS: usize = FAULT.as_secs() as usize;
-/// The most commands that the connection itself may send during the fault. It sends at most two
-/// probes per second, and its handshakes must fit within that number, too.
+/// The most commands that the connection may send on its own during the fault. This allows for two
+/// probes per second, and any handshakes count toward the same total.
 const OWN_COMMANDS: usize = 2 * FAULT.as_secs() as usize;
 
 /// How many calls a scene makes during the fault.
@@ -41,7 +42,7 @@ const HOUR: Duration = Duration::from_secs(3600);
 
 /// The scenes mostly sleep, so one test runs them all concurrently, each with its own server.
 #[tokio::test]
-async fn each_type_sends_a_bounded_number_of_commands_and_recovers() {
+async fn redis_backed_types_send_a_bounded_number_of_commands_and_recover_from_late_replies() {
     if Server::start(&[]).is_none() {
         return;
     }
@@ -77,8 +78,8 @@ async fn each_type_sends_a_bounded_number_of_commands_and_recovers() {
     assert!(violations.is_empty(), "too many commands: {violations:?}");
 }
 
-/// Runs a client of the fault matrix through the fault, audits it, and returns the commands that it
-/// sent during the fault.
+/// Calls the client named `kind` in `KINDS` while replies are delayed, and then checks that nothing
+/// was lost or done twice. Returns the commands that it sent during the delays.
 async fn calls_of(kind: &str) -> Commands {
     let site = Site::start().await;
     let kind = KINDS.iter().find(|it| it.name == kind).unwrap();
@@ -108,8 +109,8 @@ async fn holding_a_lock() -> Commands {
     let site = Site::start().await;
     let locks = SharedLock::new(&site.connect().await);
 
-    // The lock expires during the fault, so the count covers both the holder's renewals and its
-    // release.
+    // The lock expires during the fault, so the counted commands include both the holder's attempts
+    // to renew the lock and its attempt to release it.
     let (began, has_begun) = oneshot::channel();
     let holder = locks.run("job", async |_| {
         began.send(()).unwrap();
@@ -192,8 +193,8 @@ async fn asking_a_cluster() -> Commands {
     checking_through(&site, &format!("redis+cluster://127.0.0.1:{}", site.proxy.port())).await
 }
 
-/// Makes one check during the fault. The check times out, which makes the connection look for a new
-/// primary.
+/// Makes one rate limit check while replies are delayed. The check times out, which makes the
+/// connection look for a new primary.
 async fn checking_through(site: &Site, url: &str) -> Commands {
     let limiter = options("1000/s").build(&try_connect(url).await.unwrap()).unwrap();
 

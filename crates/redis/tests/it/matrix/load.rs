@@ -17,8 +17,8 @@ use crate::deployment::{self, Certificates, words};
 use crate::server::{Server, free_port};
 use crate::{options, try_connect};
 
-/// Floods and bursts run in slow motion by this factor, so that the machine's scheduling noise does
-/// not affect them.
+/// The flood and burst tests slow Redis and their timeouts down by this factor, so that the
+/// machine's scheduling noise does not affect the results.
 const SLOW_MOTION: u32 = 10;
 
 /// The CPU time that Redis spends on one check.
@@ -26,7 +26,7 @@ const CHECK_TIME: Duration = Duration::from_micros(16);
 
 #[ignore = "needs a quiet machine; `.ci/run long` runs it"]
 #[tokio::test]
-async fn a_fleet_keeps_its_connections_in_a_short_stall() {
+async fn a_fleet_of_200_clients_mostly_keeps_its_connections_in_a_short_redis_stall() {
     let Some(server) = server_of_long_run(&[]) else { return };
     let model = Model::start(&server, costly_handshake);
 
@@ -37,7 +37,7 @@ async fn a_fleet_keeps_its_connections_in_a_short_stall() {
 
 #[ignore = "needs a quiet machine; `.ci/run long` runs it"]
 #[tokio::test]
-async fn a_fleet_with_tls_recovers_from_a_long_stall() {
+async fn a_fleet_of_300_tls_clients_recovers_from_a_long_redis_stall() {
     let Some(certificates) = Certificates::with("rsa:2048", "IP:127.0.0.1") else { return };
     let port = free_port();
     let options = [certificates.server_options(port), words("--tls-auth-clients no")].concat();
@@ -51,7 +51,7 @@ async fn a_fleet_with_tls_recovers_from_a_long_stall() {
 
 #[ignore = "needs a quiet machine and an optimized build; `.ci/run long` runs it"]
 #[tokio::test]
-async fn a_slow_server_causes_no_denials_with_when_down_allow() {
+async fn a_slow_redis_causes_no_denials_if_when_down_is_set_to_allow() {
     for (rate, command_millis) in [(7_000, 30), (16_000, 12)] {
         let Some(server) = server_of_long_run(&[]) else { return };
         let redis = try_connect(&server.url()).await.unwrap();
@@ -70,7 +70,7 @@ async fn a_slow_server_causes_no_denials_with_when_down_allow() {
 
 #[ignore = "needs a quiet machine; `.ci/run long` runs it"]
 #[tokio::test]
-async fn a_process_that_keeps_blocking_its_runtime_never_falls_back() {
+async fn a_process_that_keeps_blocking_its_runtime_does_not_trigger_the_redis_fallback() {
     let Some(server) = server_of_long_run(&[]) else { return };
     let fleet = connect_fleet(&server.url(), 1).await;
     tokio::spawn(async {
@@ -86,14 +86,14 @@ async fn a_process_that_keeps_blocking_its_runtime_never_falls_back() {
 
 #[ignore = "measures time, so it must run alone; `.ci/run` runs it"]
 #[tokio::test]
-async fn sixteen_processes_admit_exactly_the_limit_of_a_flood() {
+async fn sixteen_flooding_processes_together_admit_exactly_the_rate_limit() {
     let Some(server) = Server::start(&[]) else { return };
     assert_eq!(admitted_in_slow_motion(&server, 16, 16 * 512, 1).await, 3_000);
 }
 
 #[ignore = "measures time, so it must run alone; `.ci/run` runs it"]
 #[tokio::test]
-async fn a_burst_of_distinct_keys_causes_no_fallback() {
+async fn a_burst_of_distinct_keys_does_not_trigger_the_redis_fallback() {
     let Some(server) = Server::start(&[]) else { return };
     assert_eq!(admitted_in_slow_motion(&server, 1, 4_096, 4_096).await, 4_096);
 }
@@ -123,8 +123,8 @@ pub(super) fn fallbacks(fleet: &[Redis]) -> u64 {
     fleet.iter().map(|redis| redis.stats().fallback_decisions).sum()
 }
 
-/// Stalls Redis once, and checks that fewer than 5% of the checks fall back after `recovery` has
-/// passed. Returns the number of new connections.
+/// Stalls Redis once, and waits for `recovery`. Asserts that fewer than 5% of the rate limit checks
+/// after that use the fallback. Returns the number of new connections.
 async fn stall_fleet(
     server: &Server,
     url: &str,
@@ -190,8 +190,9 @@ async fn timed_check(limiter: SharedLimiter, key: usize) -> (bool, Duration) {
     (limiter.check(&key.to_string()).await.is_allowed(), start.elapsed())
 }
 
-/// Starts all checks at once, with a limit of 3,000 per key, while another client sends checks at a
-/// steady rate. Asserts that no check falls back, and returns how many were allowed.
+/// Starts `checks` rate limit checks at once, with a limit of 3,000 per key, while another client
+/// sends checks at a steady rate. Asserts that Redis decides them all, without the fallback, and
+/// returns how many of the `checks` were allowed.
 async fn admitted_in_slow_motion(
     server: &Server,
     processes: u32,

@@ -26,11 +26,12 @@ const KEYS: u32 = 2_000;
 /// The test starts copies of itself as nodes. This environment variable tells a copy to act as a
 /// node, and gives it the URL of Redis.
 const NODE_URL: &str = "VOUSSOIR_NODE_URL";
-const TEST: &str = "matrix::processes::a_removal_reaches_three_processes_in_time";
+const TEST: &str =
+    "matrix::processes::a_cache_invalidation_reaches_three_processes_in_time_under_each_fault";
 
 #[ignore = "measures time, so it must run alone; `.ci/run` runs it"]
 #[test]
-fn a_removal_reaches_three_processes_in_time() {
+fn a_cache_invalidation_reaches_three_processes_in_time_under_each_fault() {
     if let Ok(url) = std::env::var(NODE_URL) {
         return serve(&url);
     }
@@ -52,8 +53,9 @@ fn a_removal_reaches_three_processes_in_time() {
         }
     });
 
-    // A busy machine can delay any process, so rerun each late fault on its own, up to three times.
-    // If a value had never been removed, `play` would already have panicked.
+    // A busy machine can delay any process. So if a removal arrived late under some fault, rerun
+    // that fault on its own, up to three times. If a removal had not arrived at all, `play` would
+    // already have panicked.
     for fault in late.into_inner().unwrap() {
         assert!(
             (0..3).any(|_| play(fault) <= fault.removal_delay),
@@ -64,7 +66,8 @@ fn a_removal_reaches_three_processes_in_time() {
 }
 
 /// Makes the nodes take turns removing keys before, during, and after a fault. Returns the longest
-/// time that a removal took to arrive, not counting the time until the fault ended.
+/// time that a removal took to reach a node, measured from the removal or from the end of the
+/// fault, whichever is later.
 fn play(fault: &Fault) -> Duration {
     let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
     let Some(mut site) = runtime.block_on(Site::start(fault, false)) else {

@@ -13,8 +13,8 @@ const TICK: Duration = Duration::from_millis(10);
 /// A tick that is later than this counts as a stall. That rarely happens on a quiet machine.
 const LATE: Duration = Duration::from_millis(4);
 
-/// The total stall time that can explain a failed call. Less than this would not use up a check's
-/// timeout of 50 ms.
+/// The total stall time above which a failed call is blamed on the machine. A shorter stall would
+/// not use up a check's timeout of 50 ms.
 const STALL: Duration = Duration::from_millis(25);
 
 /// How long a stall can keep causing failures, because checks fail fast for a moment after a
@@ -63,8 +63,8 @@ impl Stalls {
     /// Returns how long the runtime and the servers were stalled between `start` and `end`.
     ///
     /// Server stalls count because a call can wait behind other calls for as long as a slow server
-    /// keeps answering. The fault itself does not count, since the servers are only watched after
-    /// it.
+    /// keeps answering. The fault that the test injects does not count as a stall, since
+    /// `watch_servers` is only called after the fault has ended.
     pub(super) fn between(&self, start: Instant, end: Instant) -> Duration {
         overlap(&self.runtime, start, end) + overlap(&self.servers, start, end)
     }

@@ -15,8 +15,9 @@ async fn no_payment_runs_twice_in_a_planned_failover_with_min_replicas_to_write(
     let Some(twice) = charged_twice(1).await else { return };
     assert_eq!(twice, 0);
 
-    // As a control, check that payments do run twice without the option. That can take several
-    // tries, because the connection may happen to find the new primary before the next payment.
+    // As a control, check that payments do run twice without `min-replicas-to-write`. That can take
+    // several tries, because the connection may happen to find the new primary before the next
+    // payment.
     for _ in 0..5 {
         if charged_twice(0).await > Some(0) {
             return;
@@ -38,8 +39,8 @@ async fn charged_twice(min_replicas: u32) -> Option<usize> {
     eventually("a payment succeeds", async || payments.call(0).await.is_ok()).await;
     wait_until("the replica has its key", || new.query::<u32>("DBSIZE") > 0);
 
-    // Send no payment during the promotion itself. No option can save a write that is still on its
-    // way to the replica.
+    // Send no payment while the replica is being promoted. A write that has not reached the replica
+    // by then is lost, however Redis is configured.
     sentinel.run("SENTINEL FAILOVER main");
     wait_until("the replica has left", || old.info("connected_slaves") == Some(0));
 

@@ -117,7 +117,7 @@ async fn no_request_fails_when_a_backend_dies() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn backends_come_and_go_under_load() {
+async fn no_request_fails_while_backends_are_added_and_removed_under_load() {
     let mut servers = HashMap::new();
     let permanent = TestServer::start([]).await;
     let balancer = balancer(&[&permanent], &hyper());
@@ -193,7 +193,7 @@ async fn the_caller_can_choose_the_backend() {
 }
 
 #[tokio::test]
-async fn an_empty_balancer_fails_with_no_backend() {
+async fn an_empty_balancer_returns_a_no_backend_error() {
     let balancer = balancer(&[], &hyper());
     let error = retrying(&balancer).oneshot(get("/")).await.unwrap_err();
     assert!(error.downcast_ref::<voussoir_balance::NoBackend>().is_some(), "{error}");
@@ -210,7 +210,7 @@ async fn a_failing_backend_is_ejected() {
 }
 
 #[tokio::test]
-async fn reinserting_a_backend_keeps_it_unhealthy_or_draining() {
+async fn a_reinserted_backend_stays_unhealthy_or_draining() {
     let answer =
         |name| service_fn(move |_: Request<()>| ready(Ok::<_, BoxError>(Response::new(name))));
     let backends = ["down", "draining", "up"].map(|id| Backend::new(id, answer("old")));
@@ -231,7 +231,8 @@ async fn reinserting_a_backend_keeps_it_unhealthy_or_draining() {
     }
 }
 
-/// The stream keeps replacing the only backend, and there must be no moment without a backend.
+/// A stream of changes keeps replacing the only backend. The balancer must never be without a
+/// backend in between.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn no_request_fails_while_a_backend_is_replaced() {
     let answer = |_: Request<()>| async { Ok::<_, BoxError>(Response::new(())) };

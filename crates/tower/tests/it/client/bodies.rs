@@ -61,15 +61,16 @@ fn counts(breaker: &CircuitBreaker) -> (u64, u64) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn each_outcome_of_a_body_counts_once() {
+async fn the_breaker_counts_each_success_and_each_failure_of_a_response_body_once() {
     // A body that is still running after 250 ms counts as a success. If it breaks later, it also
     // counts as a failure.
     let cases =
         [(249, DATA, (1, 0)), (251, DATA, (1, 0)), (249, RESET, (0, 1)), (251, RESET, (1, 1))];
 
     for (millis, end, (successes, failures)) in cases {
-        // After an earlier failure, the breaker is waiting for a success, so a background task also
-        // reports the body's success. It must still count only once.
+        // After an earlier failure, the breaker is waiting for a success, so a background task
+        // reports the body's success in addition to the reader. The breaker must still count that
+        // success only once.
         for earlier_failures in [0, 1] {
             let (policy, breaker) = policy();
             (0..earlier_failures).for_each(|_| breaker.try_acquire().unwrap().failure());
@@ -83,7 +84,7 @@ async fn each_outcome_of_a_body_counts_once() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_long_body_counts_as_a_success_250_ms_after_the_headers() {
+async fn a_body_that_is_still_streaming_250_ms_after_the_headers_counts_as_a_success() {
     let (policy, breaker) = policy();
     let body = send(policy, get("/"), 5_000 * MS, DATA).await;
 
@@ -95,7 +96,7 @@ async fn a_long_body_counts_as_a_success_250_ms_after_the_headers() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_response_that_nobody_reads_closes_the_breaker() {
+async fn a_half_open_breaker_closes_even_if_nobody_reads_the_probes_response_body() {
     let (policy, breaker) = policy();
     while let Ok(permit) = breaker.try_acquire() {
         permit.failure();
@@ -113,7 +114,7 @@ async fn a_response_that_nobody_reads_closes_the_breaker() {
 /// A background task reports the success of a body that nobody reads. If the task held a lock while
 /// reporting, this observer would deadlock.
 #[tokio::test(start_paused = true)]
-async fn an_observer_may_read_the_body_that_closes_the_breaker() {
+async fn an_observer_may_read_the_response_body_whose_success_closes_the_breaker() {
     let unread: Arc<Mutex<Option<Body>>> = Arc::default();
     let slot = Arc::clone(&unread);
     let breaker = CircuitBreaker::builder().consecutive_failures(1).half_open_calls(1);
@@ -171,12 +172,13 @@ async fn broken_streams_until_ejection(ejection: EjectionOptions, delay: Duratio
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_long_body_that_breaks_is_one_failure_of_its_backend() {
+async fn a_slow_response_body_that_breaks_counts_as_one_failure_of_the_backend() {
     let ejection = EjectionOptions::default().failures(10);
     let broken = broken_streams_until_ejection(ejection, Duration::ZERO).await;
 
-    // Nine can be enough, because the first stream may count twice. Its early success is taken
-    // back, even though that success could not lower a score of 0.
+    // Nine can be enough, because the first stream may count twice. A slow body is first reported
+    // as a success, which lowers the backend's failure score. When the body breaks, that amount is
+    // added back, even if the score was already 0 and so was never lowered.
     assert!((9..=10).contains(&broken), "{broken}");
 }
 

@@ -45,7 +45,7 @@ async fn server_errors_open_the_breaker() {
 }
 
 #[tokio::test]
-async fn an_open_breaker_keeps_requests_from_the_server() {
+async fn an_open_breaker_keeps_requests_from_reaching_the_server() {
     let server = TestServer::start([]).await;
     let (layer, breaker) = with_breaker(1);
     breaker.try_acquire().unwrap().failure();
@@ -130,7 +130,7 @@ async fn a_grpc_error_is_a_failure_even_while_the_request_stream_is_open() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_body_timeout_reveals_a_server_that_hangs_after_the_head() {
+async fn a_body_timeout_detects_a_server_that_hangs_after_the_response_headers() {
     let hanging = |_| async {
         Response::builder().body(Body::from_stream(stream::pending::<Result<Bytes, BoxError>>()))
     };

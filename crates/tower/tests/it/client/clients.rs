@@ -89,8 +89,9 @@ pub(crate) fn retry(max_attempts: u32) -> PolicyBuilder {
     Policy::builder()
         .timeout(Duration::from_secs(30))
         .retry(Retry::new(Duration::from_millis(1)).max_attempts(max_attempts))
-        // The layer must decide from each request whether it is idempotent, and ignore this option.
-        // Set it here, so that the tests would notice if it caused an unsafe retry.
+        // The layer must ignore `idempotent()`, and decide for each request whether it is safe to
+        // retry. Set the option anyway, so that the tests would notice if it caused an unsafe
+        // retry.
         .idempotent()
 }
 
@@ -103,7 +104,8 @@ pub(crate) fn hedge() -> Policy {
         .unwrap()
 }
 
-/// Returns a layer with a breaker that opens after this number of failures.
+/// Returns a layer whose breaker opens after `failures` consecutive failures, along with that
+/// breaker.
 pub(crate) fn with_breaker(failures: u32) -> (PolicyLayer, CircuitBreaker) {
     let breaker = CircuitBreaker::builder().consecutive_failures(failures).half_open_calls(1);
     // Stay open for an hour. With the default, the breaker could be half-open again before a test

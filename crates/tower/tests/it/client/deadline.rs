@@ -47,7 +47,8 @@ async fn handler(
     }
 }
 
-/// Starts a server with this timeout, and returns its address.
+/// Starts a server that calls `next` and has this timeout for each request. Returns the server's
+/// URL.
 async fn gateway(next: Next, timeout: Duration) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
@@ -92,7 +93,7 @@ async fn a_gateway_gives_up_at_its_deadline_without_retrying() {
 }
 
 #[tokio::test]
-async fn a_request_after_its_deadline_is_not_sent() {
+async fn a_request_whose_deadline_has_passed_is_not_sent() {
     let server = TestServer::start([]).await;
     let mut request = get(&server.url());
     request.extensions_mut().insert(Deadline::within(Duration::ZERO));

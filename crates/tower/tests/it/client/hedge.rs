@@ -17,13 +17,13 @@ use voussoir_tower::{PolicyLayer, ReplayBody};
 use super::clients::{clients, hyper, request};
 use super::server::{Reply, TestServer};
 
-/// Returns a layer that hedges each idempotent request, after a short time.
+/// Returns a layer that hedges each idempotent request after a short delay.
 fn layer() -> PolicyLayer {
     PolicyLayer::new(super::clients::hedge()).hedge_if(|_| true)
 }
 
 #[tokio::test]
-async fn a_hanging_request_is_sent_again_with_its_body() {
+async fn a_hedge_resends_a_hanging_request_including_the_body() {
     for (name, client) in clients() {
         let server = TestServer::start([Reply::Hang]).await;
         let request = request(Method::PUT, &server.url(), "state");
@@ -109,7 +109,7 @@ async fn a_hedge_respects_the_concurrency_limit() {
 /// An attempt that is slow to connect has not read the body yet. That must not stop the hedge from
 /// sending the body, nor the slow attempt from sending it afterward.
 #[tokio::test(start_paused = true)]
-async fn both_attempts_can_send_a_body_that_was_not_read() {
+async fn the_hedge_and_the_first_attempt_can_both_send_a_body_that_neither_has_read_yet() {
     for failing in [1, 2] {
         let mut attempts = 0;
         let service = service_fn(move |request: Request<ReplayBody<Body>>| {
@@ -135,7 +135,7 @@ async fn both_attempts_can_send_a_body_that_was_not_read() {
 /// The hedge reads the body first, but the first attempt must still report the original size. An
 /// HTTP/1 client sends no data if the size is zero, and no trailers if the size is known.
 #[tokio::test(start_paused = true)]
-async fn an_overtaken_attempt_announces_the_original_size() {
+async fn the_first_attempt_reports_the_original_body_size_after_the_hedge_has_read_the_body() {
     for limit in [4, 5] {
         let stream = Body::from_stream(stream::iter([Ok::<_, BoxError>("query")]));
 
@@ -158,9 +158,9 @@ async fn an_overtaken_attempt_announces_the_original_size() {
     }
 }
 
-/// Sends a body with a hedge, and checks that any attempt that finishes reading it gets all of it.
-/// For each attempt, `attempts` says how many milliseconds it waits before reading, and whether it
-/// succeeds.
+/// Sends a request with a hedge, and checks that any attempt that reads the body to the end gets
+/// the whole body. For each attempt, `attempts` has the milliseconds to wait before reading, and
+/// whether the attempt succeeds.
 async fn check(frames: u8, pause: u64, attempts: [(u64, bool); 2], limit: usize) {
     let whole: Vec<u8> = (0..frames).collect();
     let frames = stream::iter(whole.clone()).then(move |number| async move {

@@ -82,7 +82,7 @@ async fn a_thousand_posts_succeed_if_the_server_allows_half_of_the_clients_rate(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_batch_succeeds_over_sockets_in_real_time() {
+async fn a_batch_succeeds_against_a_rate_limited_server_over_sockets_in_real_time() {
     let calls = if std::env::var_os("VOUSSOIR_LONG").is_some() { 1_000 } else { 60 };
     let (server, refusals) = server(25);
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -102,7 +102,7 @@ async fn a_batch_succeeds_over_sockets_in_real_time() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_refusal_behind_a_balancer_pauses_only_if_all_servers_refuse() {
+async fn a_client_with_a_balancer_pauses_only_if_all_servers_answer_429() {
     for (second_server_grants, is_paused) in [(100, false), (0, true)] {
         let backends = [("a", 0), ("b", second_server_grants)];
         let backends = backends.map(|(id, grants)| Backend::new(id, server(grants).0));
@@ -119,7 +119,7 @@ async fn a_refusal_behind_a_balancer_pauses_only_if_all_servers_refuse() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn each_host_has_its_own_quota_and_its_own_pause() {
+async fn each_host_has_its_own_quota_and_its_own_pause_after_a_429() {
     let hosts = PolicyRegistry::new(limited(1), 10).unwrap();
     let client = PolicyLayer::by_host(hosts).layer(server(0).0);
     let start = Instant::now();
@@ -155,7 +155,7 @@ async fn a_request_over_the_cost_limit_is_rejected_with_a_retry_after() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_batch_adapts_to_an_unknown_quota_while_another_host_refuses_everything() {
+async fn a_batch_adapts_to_one_hosts_unknown_quota_while_another_host_answers_only_429() {
     for workers in [32, 256] {
         let layer = PolicyLayer::by_host(PolicyRegistry::new(Policy::batch(SECOND), 10).unwrap());
         tokio::spawn(layer.layer(server(0).0).oneshot(get("http://other/")));
@@ -173,7 +173,7 @@ async fn a_batch_adapts_to_an_unknown_quota_while_another_host_refuses_everythin
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_rejection_by_an_inner_layer_causes_no_pause() {
+async fn a_rate_limit_rejection_by_an_inner_layer_does_not_pause_the_outer_policy() {
     let host = Policy::builder().timeout(30 * SECOND).rate_limit(TokenBucket::per_minute(1));
     let hosts = PolicyRegistry::new(host.rate_limit_max_wait(Duration::ZERO), 10).unwrap();
     let inner = PolicyLayer::by_host(hosts).layer(server(100).0);

@@ -2,9 +2,10 @@
 //! and tonic clients. Unlike in `proof`, many calls share the connections, and faults happen at
 //! random moments.
 //!
-//! Each seed chooses the layers and their options (`layers`), and a dozen `calls`. A `client` sends
-//! them over connections that can be slow to open, through a `proxy` that shuts connections down or
-//! cuts them, to a `server` that fails or refuses some requests. These properties must hold:
+//! For each random seed, the test generates the layers and their options (`layers`), and a dozen
+//! `calls`. A `client` sends the calls over connections that can be slow to open. They pass through
+//! a `proxy` that shuts connections down or cuts them, and reach a `server` that fails or refuses
+//! some requests. These properties must hold:
 //!
 //! 1. A request that is not idempotent runs at most once.
 //! 2. Each request that arrives complete has exactly the caller's body and trailers.
@@ -43,12 +44,14 @@ const CALLS: usize = 12;
 /// How long it takes for the faults that are already under way to end.
 const RECOVERY: Duration = Duration::from_millis(250);
 
-/// The scenario of one seed, which the clients, the proxy, and the server share.
+/// The test scenario generated from one random seed. The clients, the proxy, and the server share
+/// it.
 struct Scene {
     library: Library,
     is_http2: bool,
     replay_up_to: usize,
-    /// The server's minimum response time. A long one makes a hedge overlap with the first attempt.
+    /// The server's minimum response time. If it is long, a hedged request overlaps with the first
+    /// attempt.
     latency: Duration,
     /// The calls, indexed by their numbers. The last one is sent after the faults have ended.
     calls: Vec<Call>,
@@ -74,8 +77,9 @@ impl Scene {
             .collect();
         calls.push(Call::plain(CALLS, library, random));
 
-        // Let callers give up only in scenes with faults. If such a caller was opening an HTTP/2
-        // connection, hyper-util fails all other requests that were waiting for that connection.
+        // Let callers give up only in scenes with faults, where calls are allowed to fail. If a
+        // caller gives up while it is opening an HTTP/2 connection, hyper-util fails all other
+        // requests that were waiting for that connection.
         let has_faults = random.u8(..5) > 0;
         for call in &mut calls[..CALLS] {
             call.patience = (has_faults && random.u8(..10) == 0).then(|| pause(random) * 3);
@@ -143,8 +147,9 @@ async fn play(library: Library, is_http2: bool, seed: u64, coverage: &mut Covera
     let outcomes = join_all(calls.iter().map(|call| client.send(call))).await;
     let has_hung = start.elapsed() >= layers::TIMEOUT;
 
-    // A hedge that wins cancels the other attempt. With hyper-util and HTTP/2, that can fail other
-    // calls just as a caller that gives up can, so allow failures in that case.
+    // A hedge that wins cancels the other attempt. If that attempt was opening an HTTP/2
+    // connection, hyper-util fails the other calls that wait for the connection, so allow failures
+    // in that case.
     let cancels_connecting = layers.hedges && is_http2 && library != Library::Tonic;
     for (call, outcome) in calls.iter().zip(&outcomes) {
         judge(&scene, call, outcome, scene.has_faults() || cancels_connecting);
@@ -206,36 +211,36 @@ async fn search(library: Library, is_http2: bool) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn promises_hold_with_hyper_over_http1() {
+async fn client_guarantees_hold_under_random_faults_with_hyper_over_http1() {
     search(Library::Hyper, false).await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn promises_hold_with_hyper_over_http2() {
+async fn client_guarantees_hold_under_random_faults_with_hyper_over_http2() {
     search(Library::Hyper, true).await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn promises_hold_with_reqwest_over_http1() {
+async fn client_guarantees_hold_under_random_faults_with_reqwest_over_http1() {
     search(Library::Reqwest, false).await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn promises_hold_with_reqwest_over_http2() {
+async fn client_guarantees_hold_under_random_faults_with_reqwest_over_http2() {
     search(Library::Reqwest, true).await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn promises_hold_with_reqwest_middleware_over_http1() {
+async fn client_guarantees_hold_under_random_faults_with_reqwest_middleware_over_http1() {
     search(Library::ReqwestMiddleware, false).await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn promises_hold_with_reqwest_middleware_over_http2() {
+async fn client_guarantees_hold_under_random_faults_with_reqwest_middleware_over_http2() {
     search(Library::ReqwestMiddleware, true).await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn promises_hold_with_tonic() {
+async fn client_guarantees_hold_under_random_faults_with_tonic() {
     search(Library::Tonic, true).await;
 }

@@ -1,4 +1,4 @@
-//! An HTTP server on a socket that follows a script and records all requests.
+//! A real HTTP server for tests, which gives scripted replies and records all requests.
 
 use std::collections::VecDeque;
 use std::future::pending;
@@ -29,7 +29,7 @@ pub(crate) enum Reply {
     Status(u16),
     /// Answers with this status and `Retry-After` header.
     RetryAfter(u16, String),
-    /// Answers before the body has been read, and reads it later.
+    /// Answers with this status right away, and reads the request body afterward.
     Early(u16),
     /// Answers with a body that never ends, and reads the request body meanwhile.
     Stream,

@@ -31,13 +31,16 @@ fn with_layer(client: reqwest::ClientBuilder) -> ClientWithMiddleware {
     reqwest_middleware::ClientBuilder::new(client.build().unwrap()).with(layer()).build()
 }
 
-/// Starts a server that answers each request with a `GOAWAY` that excludes it, and returns its
-/// address and a request counter. A client sees the same error in the race that the `race` module
-/// describes, where the request does run.
+/// Starts a server that answers each request with a `GOAWAY` frame, which says that the request was
+/// not processed. Returns the server's address and a request counter.
+///
+/// In the race that the `race` module describes, a client gets the same error although the server
+/// does process the request.
 async fn going_away() -> (SocketAddr, Arc<AtomicU32>) {
     const SETTINGS: [u8; 9] = [0, 0, 0, 4, 0, 0, 0, 0, 0];
     const GOAWAY: [u8; 17] = [0, 0, 8, 7, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0];
-    // The type, the flags, and the stream of a `HEADERS` frame for a request without a body.
+    // The end of the frame header with which a client starts its first request: the type `HEADERS`,
+    // the flags for a request without a body, and stream id 1.
     const FIRST_REQUEST: [u8; 6] = [1, 5, 0, 0, 0, 1];
 
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -95,7 +98,7 @@ fn is_long_run() -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn no_post_runs_twice_in_the_shutdown_race_with_hyper() {
+async fn no_post_runs_twice_during_http2_shutdowns_with_hyper() {
     if !is_long_run() {
         return;
     }
@@ -117,7 +120,7 @@ async fn no_post_runs_twice_in_the_shutdown_race_with_hyper() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn no_post_runs_twice_in_the_shutdown_race_with_reqwest_retries_off() {
+async fn no_post_runs_twice_during_http2_shutdowns_with_reqwests_own_retries_off() {
     if !is_long_run() {
         return;
     }

@@ -1,5 +1,5 @@
-//! `RateLimitLayer` as middleware for actix-web. The tests in `search` and `examples/frameworks`
-//! also run it in a real server.
+//! Tests `RateLimitLayer` as middleware for actix-web. The tests in the `search` module and in
+//! `examples/frameworks` also run the layer in a real server.
 
 use actix_web::middleware::Logger;
 use actix_web::test::{TestRequest, call_service, init_service};

@@ -178,7 +178,7 @@ async fn a_body_holds_the_permit_until_it_ends_fails_or_is_dropped() {
 }
 
 #[tokio::test]
-async fn with_until_sent_the_last_chunk_holds_the_permit() {
+async fn until_sent_holds_the_permit_until_the_last_chunk_is_dropped() {
     let bulkhead = bulkhead(1, 0);
     let body = PermitBody::new(Body::from("text"), bulkhead.try_acquire().unwrap());
     let chunk = body.until_sent().frame().await.unwrap().unwrap().into_data().unwrap();
@@ -203,8 +203,9 @@ async fn exchange(connection: &mut TcpStream) -> bool {
 /// Makes each connection send `rounds` requests, one after the other, to a handler that blocks its
 /// thread for 5 ms.
 ///
-/// Returns the sorted latencies of the requests that were served. A latency is measured as the
-/// number of handlers that finished meanwhile, so that it does not depend on the machine's load.
+/// Returns the sorted latencies of the requests that were served. A request's latency is measured
+/// as the number of handlers that finished while it was in flight, so that the result does not
+/// depend on the machine's load.
 async fn compute(limit: u32, rounds: usize) -> Vec<u32> {
     let finished = Arc::new(AtomicU32::new(0));
     let counter = Arc::clone(&finished);
@@ -234,7 +235,7 @@ async fn compute(limit: u32, rounds: usize) -> Vec<u32> {
 }
 
 #[tokio::test]
-async fn the_excess_is_shed_even_if_handlers_never_await() {
+async fn excess_requests_are_rejected_even_if_handlers_never_await() {
     let unlimited = compute(1000, 2).await;
     let limited = compute(8, 10).await;
     assert_eq!(unlimited.len(), 2 * CONNECTIONS);

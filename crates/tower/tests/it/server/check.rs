@@ -44,7 +44,7 @@ fn limits(style: HeaderStyle, is_by_key: bool) -> RateLimitLayer {
 
 proptest! {
     #[test]
-    fn check_answers_like_the_layer(
+    fn the_check_method_gives_the_same_status_and_headers_as_the_rate_limit_layer(
         style in select(&[HeaderStyle::Draft11, HeaderStyle::Draft06, HeaderStyle::None][..]),
         is_by_key in any::<bool>(),
         requests in prop::collection::vec((
@@ -83,7 +83,7 @@ proptest! {
 }
 
 #[test]
-fn a_verdict_has_the_decision_for_a_key_in_an_extension() {
+fn the_check_method_can_limit_by_a_request_extension_and_returns_the_decision() {
     let limits = RateLimitLayer::by_key(one_per_hour(), |request| {
         Some((*request.extensions.get::<&str>()?).into())
     });
@@ -98,7 +98,7 @@ fn a_verdict_has_the_decision_for_a_key_in_an_extension() {
 }
 
 #[test]
-fn an_invalid_head_gets_400_and_takes_no_token() {
+fn an_invalid_request_head_gets_400_and_takes_no_token() {
     let limits = limit_all(one_per_hour());
     let too_many = (0..40_000).map(|number| (format!("x-{number}"), ""));
     for head in [
@@ -118,7 +118,7 @@ fn an_invalid_head_gets_400_and_takes_no_token() {
 }
 
 #[test]
-fn an_invalid_header_from_the_proxy_does_not_make_a_forged_one_count() {
+fn a_forged_x_forwarded_for_is_ignored_even_if_the_proxy_adds_an_invalid_header() {
     let limits = behind_a_proxy(RateLimitLayer::new(one_per_hour()));
     let statuses = ["6.6.6.1", "6.6.6.2"].map(|forged| {
         let lines = [("X-Forwarded-For", forged), ("X-Forwarded-For", "\0, 203.0.113.7")];
@@ -129,7 +129,7 @@ fn an_invalid_header_from_the_proxy_does_not_make_a_forged_one_count() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn check_waits_for_a_leaky_bucket() {
+async fn the_check_method_waits_for_its_turn_in_a_leaky_bucket_queue() {
     let limits = limit_all(RateLimiter::new(LeakyBucket::per_second(1).queue(1)));
     let start = Instant::now();
     for seconds in 0..3 {
@@ -151,7 +151,7 @@ fn the_recipes_for_other_frameworks_pass_their_tests() {
 }
 
 #[tokio::test]
-async fn a_request_without_a_key_is_refused_even_if_it_is_free_or_in_shadow_mode() {
+async fn a_request_without_a_rate_limit_key_is_refused_even_at_cost_0_or_in_shadow_mode() {
     for (shadow, cost) in [(false, 0), (false, 1), (true, 0), (true, 1)] {
         let layer = RateLimitLayer::by_key(one_per_hour(), |_| None);
         let layer = layer.shadow(shadow).cost(move |_| cost);

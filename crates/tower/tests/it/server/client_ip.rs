@@ -1,5 +1,5 @@
 //! Finding the address of a client behind proxies. A client must not be able to use another
-//! client's key, or to get many keys for itself.
+//! client's rate limit key, or to get many keys for itself.
 
 use std::net::IpAddr;
 
@@ -57,7 +57,7 @@ fn client(source: &Source, peer: &str, lines: &[&str]) -> String {
 /// The leftmost entry can be forged by the client. `tower_governor`'s `SmartIpKeyExtractor`, for
 /// example, reads that entry.
 #[test]
-fn an_entry_that_the_client_wrote_is_ignored() {
+fn an_x_forwarded_for_entry_forged_by_the_client_is_ignored() {
     let plain = source("x-forwarded-for");
     assert_eq!(client(&plain, "10.0.0.1", &["6.6.6.6, 203.0.113.7"]), "203.0.113.7");
     assert_eq!(client(&plain, "10.0.0.1", &["6.6.6.6", "203.0.113.7"]), "203.0.113.7");
@@ -77,7 +77,7 @@ fn a_peer_that_is_not_trusted_is_the_client() {
 }
 
 #[test]
-fn the_search_continues_only_through_trusted_proxies() {
+fn the_search_for_the_client_address_stops_at_the_first_untrusted_hop() {
     let plain = source("x-forwarded-for");
     let chain = "6.6.6.6, 203.0.113.7, 10.0.0.3,10.0.0.2";
     assert_eq!(client(&plain, "10.0.0.1", &[chain]), "203.0.113.7");
@@ -97,7 +97,7 @@ fn trusted_hops_are_counted_from_the_peer() {
 }
 
 #[test]
-fn a_malformed_entry_counts_for_the_proxy_that_forwarded_it() {
+fn a_malformed_entry_makes_the_forwarding_proxy_count_as_the_client() {
     let plain = source("x-forwarded-for");
     for entry in
         ["", " ", "unknown", "nonsense", "1.2.3", "1.2.3.4:port", "[::1", "::1]", "1.2.3.4 5"]
@@ -163,7 +163,7 @@ fn an_obfuscated_hop_is_skipped_only_if_proxies_are_trusted_by_hop_count() {
 }
 
 #[test]
-fn a_peer_without_an_address_is_trusted_only_as_a_hop() {
+fn a_peer_without_an_address_is_trusted_only_if_proxies_are_trusted_by_hop_count() {
     assert_eq!(source("x-forwarded-for").address(None, ["203.0.113.7"]), None);
     let plain = counted_hops("x-forwarded-for", 1);
     assert_eq!(plain.address(None, ["6.6.6.6, 203.0.113.7"]), Some(ip("203.0.113.7")));
@@ -266,8 +266,8 @@ fn networks_contain_the_addresses_with_their_prefix() {
         ("10.0.0.0/+8", "a prefix of 0 to 32"),
         ("10.0.0.0/33", "a prefix of 0 to 32"),
         ("::/129", "a prefix of 0 to 128"),
-        // Reject this, because a prefix of 8 bits of the IPv6 form would match every IPv4-mapped
-        // address, not just `10.0.0.0/8`.
+        // This network must be rejected. The `/8` applies to the IPv6 form, so it would match every
+        // IPv4-mapped address, not just `10.0.0.0/8`.
         ("::ffff:10.0.0.0/8", "a prefix of 96 to 128"),
         ("::ffff:10.0.0.0/129", "a prefix of 96 to 128"),
     ] {
@@ -328,7 +328,7 @@ proptest! {
 }
 
 #[test]
-fn a_source_reads_all_lines_of_its_header() {
+fn client_source_reads_all_lines_of_the_configured_header() {
     let mut headers = http::HeaderMap::new();
     headers.append("x-forwarded-for", http::HeaderValue::from_static("6.6.6.6, 203.0.113.7"));
     headers.append("x-forwarded-for", http::HeaderValue::from_static("10.0.0.2"));
@@ -339,7 +339,7 @@ fn a_source_reads_all_lines_of_its_header() {
 }
 
 #[test]
-fn only_the_named_header_of_a_trusted_peer_counts() {
+fn only_the_configured_header_is_read_and_only_from_a_trusted_peer() {
     let clients = [
         ("x-forwarded-for", "192.0.2.1", "192.0.2.1"),
         ("forwarded", "for=192.0.2.2", "192.0.2.2"),

@@ -1,4 +1,5 @@
-//! Stacks our layers with those of tower and tower-http, in every order.
+//! Stacks our layers in every order, together with one layer from tower or tower-http at a time.
+//! Also stacks all of the layers in random orders.
 
 use std::task::{Context, Poll};
 use std::time::Duration;
@@ -162,7 +163,7 @@ fn orders(parts: &[Part]) -> Vec<Vec<Part>> {
 }
 
 #[test]
-fn our_layers_work_in_every_order_with_each_other_layer() {
+fn our_layers_work_in_every_order_with_any_one_third_party_layer() {
     let polls: Vec<_> = (0..24).map(|index| index * 7 % 12).collect();
     for other in OTHERS {
         let parts = [&OURS[..], &[other]].concat();
@@ -185,7 +186,7 @@ proptest! {
 }
 
 #[test]
-fn layers_share_one_bulkhead() {
+fn services_wrapped_by_the_same_bulkhead_layer_share_one_bulkhead() {
     run(async {
         let bulkhead = Bulkhead::builder(1).build();
         let layer = BulkheadLayer::new(bulkhead.clone());

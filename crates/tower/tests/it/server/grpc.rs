@@ -1,4 +1,5 @@
-//! Checks that a gRPC client understands our refusals, whose protobuf we encode by hand.
+//! Checks that a gRPC client understands the refusals that our layers send. We encode their
+//! protobuf messages by hand.
 
 use std::convert::Infallible;
 use std::net::IpAddr;
@@ -108,7 +109,7 @@ async fn a_rate_limit_answers_resource_exhausted_with_the_exact_delay() {
 }
 
 #[tokio::test]
-async fn a_missing_key_answers_unauthenticated() {
+async fn a_request_without_a_client_key_gets_unauthenticated() {
     let limiter = RateLimiter::new(TokenBucket::per_second(1));
     let layer = RateLimitLayer::by_key(limiter, |request| {
         Some(request.extensions.get::<IpAddr>()?.to_string().into())
@@ -118,7 +119,7 @@ async fn a_missing_key_answers_unauthenticated() {
 }
 
 #[tokio::test]
-async fn a_bulkhead_answers_unavailable() {
+async fn a_request_that_the_bulkhead_rejects_gets_unavailable() {
     let bulkhead = Bulkhead::builder(1).build();
     let channel = connect(BulkheadLayer::new(bulkhead.clone())).await;
     call(&channel, message("")).await.unwrap();
@@ -129,7 +130,7 @@ async fn a_bulkhead_answers_unavailable() {
 }
 
 #[tokio::test]
-async fn a_timeout_answers_deadline_exceeded() {
+async fn a_request_that_times_out_gets_deadline_exceeded() {
     let channel = connect(TimeoutLayer::new(Duration::from_millis(20))).await;
     let refused = call(&channel, message("wait")).await.unwrap_err();
     assert_eq!(refused.code(), Code::DeadlineExceeded);
@@ -148,7 +149,7 @@ async fn the_clients_grpc_timeout_reaches_the_handler() {
     }
 }
 
-/// Returns the delay that the client layers find in the details of a status.
+/// Returns the retry delay that our client layers find in the gRPC status details in `headers`.
 fn read(headers: &HeaderMap) -> Option<Duration> {
     match DefaultClassifier.response(StatusCode::OK, headers) {
         Some(ErrorClass::Refused { retry_after }) => retry_after,
@@ -216,7 +217,7 @@ proptest! {
     }
 
     #[test]
-    fn damaged_details_are_ignored(
+    fn corrupt_grpc_status_details_cause_no_panic_and_truncated_ones_give_no_delay(
         bytes in prop::collection::vec(any::<u8>(), 0..60),
         position in any::<prop::sample::Index>(),
     ) {
@@ -234,7 +235,7 @@ proptest! {
 }
 
 #[test]
-fn a_negative_delay_is_ignored() {
+fn a_negative_delay_in_retry_info_is_ignored() {
     // Encode the message by hand, with a `seconds` field of -1, which is a ten-byte varint.
     let delay = [&[8][..], &[0xFF; 9], &[1]].concat();
     let retry_info = [&[10, delay.len() as u8][..], &delay].concat();
@@ -246,7 +247,7 @@ fn a_negative_delay_is_ignored() {
 }
 
 #[tokio::test]
-async fn one_server_can_refuse_http_and_grpc_clients() {
+async fn one_layer_refuses_http_and_grpc_clients_each_in_their_own_protocol() {
     let limiter = RateLimiter::builder(TokenBucket::per_second(1)).clock(&ManualClock::new());
     let layer = support::limit_all(limiter.build().unwrap());
     support::send(&layer, support::get("/")).await;

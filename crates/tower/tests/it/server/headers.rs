@@ -13,8 +13,8 @@ fn plan(name: &str, limit: &str) -> Plan {
     Plan::new(name, limit.parse::<Limit>().unwrap())
 }
 
-/// Makes one check for each cost, and writes the headers of all decisions into the same map, so
-/// that later ones overwrite earlier ones.
+/// Runs one rate limit check for each of `costs`, and writes every decision's headers into the same
+/// map, so that later headers overwrite earlier ones.
 fn written(style: HeaderStyle, plan: &Plan, costs: &[u32]) -> HeaderMap {
     let limiter = RateLimiter::builder(plan.clone()).clock(&ManualClock::new()).build().unwrap();
     let mut headers = HeaderMap::new();
@@ -33,7 +33,7 @@ fn values(headers: &HeaderMap) -> String {
 }
 
 #[test]
-fn each_style_describes_allowed_and_denied_requests() {
+fn each_header_style_has_the_expected_values_for_allowed_and_denied_requests() {
     for (style, allowed, denied) in [
         (HeaderStyle::Draft11, "'a';r=49;t=2 | 'a';q=50;w=60", "'a';r=0;t=3 | 'a';q=50;w=60 | 3"),
         (
@@ -66,7 +66,7 @@ fn other_frameworks_get_the_headers_as_strings() {
 }
 
 #[test]
-fn times_are_rounded_up_and_left_out_if_no_wait_helps() {
+fn wait_times_are_rounded_up_and_retry_after_is_omitted_if_waiting_cannot_help() {
     for (limit, costs, expected) in [
         ("1/1ns", &[1, 1][..], "'a';r=0;t=1 | 'a';q=1;w=1 | 1"),
         ("1/1001ms", &[1, 1], "'a';r=0;t=2 | 'a';q=1;w=2 | 2"),
@@ -97,8 +97,9 @@ fn header_styles_round_trip_through_their_serde_names() {
 }
 
 proptest! {
-    /// Each thread caches a few formatted header values. These limits are too many for that cache,
-    /// and many differ in only one part, so a wrong cache hit would show.
+    /// Each thread caches a few formatted header values. This test generates more limits than that
+    /// cache can hold, and many of them differ in only one part, so a wrong cache hit would fail
+    /// the test.
     #[test]
     fn the_policy_header_does_not_depend_on_earlier_requests(
         requests in prop::collection::vec((any::<bool>(), "[ab]", 1..4_u32, 1..4_u32), 1..200),

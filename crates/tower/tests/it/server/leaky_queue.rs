@@ -29,7 +29,8 @@ async fn fill_and_abandon(layer: &RateLimitLayer, path: &str) {
     assert_eq!(statuses.iter().flatten().count(), 1);
 }
 
-/// This guards against the problem that was reported in axios-rate-limit#21.
+/// Guards against the bug in issue 21 of axios-rate-limit, by checking that abandoned requests do
+/// not delay later ones.
 #[tokio::test(start_paused = true)]
 async fn disconnected_clients_delay_nobody() {
     let layer = layer();
@@ -47,7 +48,7 @@ async fn abandoned_requests_of_one_key_do_not_delay_another_key() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_request_that_another_limit_denies_neither_uses_nor_frees_a_slot() {
+async fn a_request_denied_by_another_limit_neither_uses_nor_frees_a_queue_slot() {
     let layer = layer();
     fill_and_abandon(&layer, "/a").await;
     for _ in 0..20 {
@@ -76,7 +77,7 @@ async fn a_request_that_another_limit_denies_does_not_wait_and_leaves_the_queue(
 
 proptest! {
     #[test]
-    fn requests_start_a_second_apart_whoever_disconnects(
+    fn requests_start_at_least_a_second_apart_even_if_queued_clients_disconnect(
         clients in prop::collection::vec((0..5_000_u64, 1..12_000_u64), 1..40),
     ) {
         run(async {

@@ -18,7 +18,7 @@ use voussoir_tower::{BulkheadLayer, HeaderStyle, RateLimitLayer, Refusal, Timeou
 type Hello = tower::util::ServiceFn<fn(Request<()>) -> HelloFuture>;
 type HelloFuture = std::future::Ready<Result<Response<()>, Infallible>>;
 
-/// Returns the output of a future that yields at most once.
+/// Runs a future that returns `Pending` at most once, and returns its output.
 fn poll_twice<F: Future>(future: F) -> F::Output {
     let mut future = pin!(future);
     for _ in 0..2 {
@@ -42,7 +42,7 @@ where
 }
 
 #[test]
-fn a_rate_limit_without_headers_allocates_only_for_a_refusal() {
+fn a_rate_limit_layer_with_headers_off_allocates_only_to_refuse_a_known_client() {
     let bucket = TokenBucket::per_second(10);
     let limiter = RateLimiter::builder(bucket).clock(&ManualClock::new()).build().unwrap();
     let layer = RateLimitLayer::new(limiter)
@@ -71,7 +71,7 @@ fn allocations_of(refused: &Response<()>) -> u64 {
 }
 
 #[test]
-fn a_bulkhead_allocates_only_the_shared_permit_and_the_futures_of_a_refusal() {
+fn the_bulkhead_layer_allocates_only_a_permit_extension_or_a_503_with_its_futures() {
     let permit = measure(|| {
         Request::new(()).extensions_mut().insert(std::sync::Arc::new(0));
     });
@@ -88,7 +88,7 @@ fn a_bulkhead_allocates_only_the_shared_permit_and_the_futures_of_a_refusal() {
 }
 
 #[tokio::test]
-async fn a_timeout_allocates_only_its_future_and_the_deadline() {
+async fn the_timeout_layer_allocates_only_its_future_and_the_deadline_extension() {
     let layer = TimeoutLayer::new(Duration::from_secs(60));
     let deadline = measure(|| {
         Request::new(()).extensions_mut().insert(Deadline::within(Duration::MAX));

@@ -94,17 +94,17 @@ async fn admits_exactly_the_limit(is_http2: bool) {
 }
 
 #[tokio::test]
-async fn all_http1_connections_share_one_limit() {
+async fn http1_connections_from_one_address_share_one_rate_limit() {
     admits_exactly_the_limit(false).await;
 }
 
 #[tokio::test]
-async fn all_http2_connections_share_one_limit() {
+async fn http2_connections_from_one_address_share_one_rate_limit() {
     admits_exactly_the_limit(true).await;
 }
 
 #[tokio::test]
-async fn the_limit_holds_in_real_time() {
+async fn the_rate_limit_holds_with_the_real_clock() {
     let limiter = RateLimiter::builder(FIVE_PER_SECOND).build().unwrap();
     let start = Instant::now();
     let connections = Connections::open(RateLimitLayer::new(limiter), false).await;
@@ -143,7 +143,7 @@ proptest! {
 }
 
 #[tokio::test]
-async fn a_request_without_a_key_gets_401() {
+async fn a_request_without_a_rate_limit_key_gets_401() {
     let limiter = RateLimiter::new(FIVE_PER_SECOND);
     let layer = RateLimitLayer::by_key(limiter, |request| {
         Some(request.headers.get("x-api-key")?.to_str().ok()?.into())
@@ -161,7 +161,8 @@ async fn a_request_without_a_key_gets_401() {
     assert_eq!(send(&layer, request).await.status(), StatusCode::OK);
 }
 
-/// Returns how many of 20 requests are admitted if each claims to come from another client.
+/// Sends 20 requests that each claim a different address in `X-Forwarded-For`, and returns how many
+/// are admitted. `last_entry` is appended to each header.
 async fn admitted_with_forged_headers(layer: RateLimitLayer, last_entry: &str) -> usize {
     let peer: SocketAddr = "10.0.0.1:4000".parse().unwrap();
     let mut admitted = 0;
@@ -188,8 +189,8 @@ async fn a_forged_x_forwarded_for_is_ignored() {
     let clients = ClientSource::new(trusted);
     let behind_proxy = layer().clients(clients.clone());
     assert_eq!(admitted_with_forged_headers(behind_proxy, ", 203.0.113.7").await, 5);
-    // As a control, leave the proxy's entry out. The varying address is then the last entry, so
-    // each request counts as another client.
+    // As a control, leave the proxy's entry out. The forged address is then the last entry, so each
+    // request counts as a different client.
     assert_eq!(admitted_with_forged_headers(layer().clients(clients), "").await, 20);
 }
 
@@ -225,7 +226,7 @@ async fn the_layer_reads_axums_mock_connect_info() {
 }
 
 #[test]
-fn the_key_of_a_client_is_the_text_of_its_network() {
+fn the_default_key_is_the_clients_network_as_a_string() {
     let addresses = (0..=255).map(|octet| IpAddr::from([octet, 255 - octet, octet, octet]));
     for address in addresses.chain(["2001:db8::1".parse().unwrap()]) {
         let limiter = RateLimiter::new(TokenBucket::per_day(1));
@@ -237,8 +238,8 @@ fn the_key_of_a_client_is_the_text_of_its_network() {
 #[test]
 fn a_missing_peer_address_gets_500_and_the_log_says_how_to_fix_it() {
     let (reader, writer) = std::io::pipe().unwrap();
-    // Keep a second subscriber alive. With only one, `tracing` would let the threads of other tests
-    // disable the event.
+    // Keep a second subscriber alive. With only one, `tracing` would let a thread of another test,
+    // which has no subscriber, disable the log event that we check for.
     let _other = tracing::Dispatch::new(tracing_subscriber::registry());
     tracing::subscriber::with_default(
         tracing_subscriber::fmt().with_writer(Arc::new(writer)).finish(),

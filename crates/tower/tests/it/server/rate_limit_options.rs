@@ -81,7 +81,7 @@ fn names(headers: &HeaderMap) -> Vec<&str> {
 }
 
 #[tokio::test]
-async fn each_header_style_has_its_headers() {
+async fn each_header_style_sends_exactly_the_expected_header_names() {
     let x = ["x-ratelimit-limit", "x-ratelimit-remaining", "x-ratelimit-reset"];
     let draft_06 =
         ["ratelimit-limit", "ratelimit-policy", "ratelimit-remaining", "ratelimit-reset"];
@@ -108,7 +108,7 @@ async fn each_header_style_has_its_headers() {
 }
 
 #[tokio::test]
-async fn a_request_can_cost_more() {
+async fn the_cost_function_can_charge_a_request_several_tokens() {
     let limiter = RateLimiter::builder(TokenBucket::per_second(10)).clock(&ManualClock::new());
     let layer = limit_all(limiter.build().unwrap())
         .cost(|request| if request.uri.path() == "/export" { 4 } else { 1 });
@@ -133,7 +133,7 @@ async fn a_leaky_bucket_spaces_requests() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_shadow_limit_neither_refuses_nor_delays() {
+async fn a_limit_in_shadow_mode_neither_refuses_nor_delays_requests() {
     let denied = Arc::new(AtomicUsize::new(0));
     let seen = Arc::clone(&denied);
     let limiter =
@@ -196,7 +196,7 @@ async fn an_asynchronous_limiter_is_awaited() {
 }
 
 #[tokio::test]
-async fn the_headers_describe_the_limit_that_refused() {
+async fn with_two_layers_the_headers_describe_the_limit_that_refused_the_request() {
     let limit = |text: &str, name| {
         let limit: voussoir_ratelimit::Limit = text.parse().unwrap();
         let limiter = RateLimiter::builder(Plan::new(name, limit))
@@ -219,7 +219,8 @@ async fn the_headers_describe_the_limit_that_refused() {
     }
 }
 
-/// This guards against the problem that was reported in ring-ratelimit#6.
+/// Stacks a strict layer and a lax one. The response must have the strict layer's rate limit
+/// headers (see ring-ratelimit#6).
 #[tokio::test]
 async fn the_stricter_of_two_layers_writes_the_headers_in_any_order_and_style() {
     let layer = |limit: &str, style| {
@@ -240,8 +241,8 @@ async fn the_stricter_of_two_layers_writes_the_headers_in_any_order_and_style() 
         for (strict, lax) in [("1/min", "100/h"), ("9/s", "10/h"), ("1/h", "1/min")] {
             let mut expected =
                 send(&layer(strict, strict_style), get("/")).await.into_parts().0.headers;
-            // Leave the reset out of the comparison. It can be a Unix time, which may tick over
-            // between the two requests.
+            // Leave `x-ratelimit-reset` out of the comparison. It can be a Unix time, which may
+            // advance by a second between the two requests.
             expected.remove("x-ratelimit-reset");
 
             for is_strict_outside in [false, true] {
@@ -263,7 +264,7 @@ async fn the_stricter_of_two_layers_writes_the_headers_in_any_order_and_style() 
 }
 
 #[tokio::test]
-async fn new_plans_apply_to_a_running_service_without_a_second_burst() {
+async fn reconfigured_plans_apply_to_a_running_service_without_granting_a_new_burst() {
     let limiter = two_per_second();
     let layer = limit_all(limiter.clone());
     assert_eq!(admitted(&layer, 9).await, 2);
@@ -275,7 +276,7 @@ async fn new_plans_apply_to_a_running_service_without_a_second_burst() {
 }
 
 #[tokio::test]
-async fn a_key_can_be_computed() {
+async fn by_key_limits_requests_by_a_key_that_a_closure_computes() {
     let layer = RateLimitLayer::by_key(two_per_second(), |request| {
         Some(request.uri.path().to_lowercase().into())
     });

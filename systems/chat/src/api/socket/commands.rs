@@ -1,4 +1,4 @@
-//! The commands that need no subscription.
+//! Handles the socket commands that do not need a subscription, such as `publish` and `history`.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -114,10 +114,11 @@ impl History {
     }
 }
 
-/// Returns the online members of a conversation that `user` is allowed to see.
+/// Returns the members of a conversation who are online and visible to `user`.
 ///
-/// Anybody can add a user to a conversation, so other members stay hidden until they have written
-/// in it. Otherwise, any stranger could watch their presence.
+/// Anybody can add a user to a conversation, so a member stays hidden from the others until that
+/// member has written a message there. Otherwise, a stranger could add any user to see when they
+/// are online.
 async fn online(app: &App, user: &UserName, Target { channel }: Target) -> Result<Vec<UserName>> {
     app.memberships.check(&channel.conversation, user).await?;
 

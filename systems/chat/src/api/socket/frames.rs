@@ -32,7 +32,7 @@ const ENTRY_BYTES: u64 = 200;
 pub(crate) struct Frames {
     db: Db,
     failover: Arc<Failover>,
-    /// Messages never change, so only a failover makes a frame stale.
+    /// The cached frames. Messages never change, so only a database failover makes a frame stale.
     cache: Cache<(ConversationId, RangeInclusive<Seq>), Utf8Bytes>,
 }
 
@@ -67,9 +67,9 @@ impl Frames {
             .await?)
     }
 
-    /// Returns a frame that only one socket needs, such as a part of its backlog. The query uses
-    /// that user's share of the database, and bypasses the cache so that no shared frames are
-    /// evicted.
+    /// Returns a frame that only one socket needs, such as a part of its backlog. The query counts
+    /// against the database share of the socket's user. It bypasses the cache, so that no shared
+    /// frames are evicted.
     pub(super) async fn own(
         &self,
         channel: &Channel,

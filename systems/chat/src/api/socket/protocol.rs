@@ -15,7 +15,8 @@ use crate::subscription::{Channel, Topic};
 
 pub(super) const PING: &str = "{}";
 
-/// The largest frame that a client may send. Clients subscribe to all their channels in one frame.
+/// The largest frame that a client may send. It has to be large, because clients subscribe to all
+/// their channels in one frame.
 pub(super) const MAX_FRAME: usize = 128 * 1024;
 
 /// The result of a command.
@@ -167,8 +168,8 @@ impl Close {
     pub(super) const NEW_EPOCH: Self =
         Self::new(3010, "the database may have lost messages: reload the history");
     pub(super) const FLOOD: Self = Self::new(3013, "too many commands");
-    /// This code lets the client reconnect, because some of the user's other sockets may be dead
-    /// and about to time out.
+    /// The code is below 3500, so the client will reconnect. That may succeed, because some of the
+    /// user's other sockets may be dead and about to time out.
     pub(super) const TOO_MANY_SOCKETS: Self = Self::new(3013, "too many sockets of this user");
     pub(super) const UNAUTHORIZED: Self =
         Self::new(3500, "the token is missing, wrong, or revoked");

@@ -104,7 +104,7 @@ impl Session<'_> {
         Ok(())
     }
 
-    /// Returns a frame of messages once the user's bandwidth limit allows it.
+    /// Waits until the user's bandwidth limit allows sending `frame`, and then returns the frame.
     async fn throttled(&mut self, frame: Result<Utf8Bytes, Error>) -> Result<Utf8Bytes, Close> {
         let frame = frame.map_err(|error| {
             tracing::warn!(%error, "cannot read messages");
@@ -201,8 +201,8 @@ impl Session<'_> {
         let answer = self.app.metrics.measure(route, work, status).await;
 
         // Messages have their own rate limit (`--limit`), which the operator may set higher than
-        // the limit for commands. Refund the command, so that the lower limit does not get in the
-        // way.
+        // the limit for commands. Refund a successful `publish` to the command limit, so that users
+        // can reach the higher message limit.
         if route == "publish" && answer.is_ok() {
             self.throttle.refund();
         }

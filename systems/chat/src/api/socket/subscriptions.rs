@@ -95,8 +95,8 @@ impl<'a> Subscriptions<'a> {
     }
 
     /// Starts a subscription after the position that the client wants to recover from, or else
-    /// after the last delivered message. Missed messages are not part of the reply, but follow it
-    /// like new messages, so there can be any number of them.
+    /// after the last delivered message. Missed messages are sent after the reply, in the same way
+    /// as new messages, so the size of the reply does not limit their number.
     fn start(
         &mut self,
         request: &Subscribe,

@@ -46,8 +46,8 @@ impl Wire {
         Ok(Some(line))
     }
 
-    /// Parses the next line of the current frame, and takes it unless `parse` returns `None`. Never
-    /// waits.
+    /// Parses the next line of the current frame, without waiting for another frame. Consumes the
+    /// line only if `parse` returns `Some`.
     pub(super) fn take_line_if<T>(&mut self, parse: impl FnOnce(&str) -> Option<T>) -> Option<T> {
         let line = self.peek_line();
         let parsed = parse(line)?;

@@ -14,8 +14,8 @@ pub(super) struct Batch {
     connection: Option<Connection>,
     /// Whether a transaction has writes that are not committed.
     is_open: bool,
-    /// Whether the savepoint of the last write still exists. The next write or the commit releases
-    /// it, which saves a handoff to SQLite's thread.
+    /// Whether the savepoint of the last write still exists. It is released together with the next
+    /// write or the commit, which saves one round trip to SQLite's thread.
     has_savepoint: bool,
     subscribers: Vec<oneshot::Sender<Result<(), DbError>>>,
 }
@@ -65,8 +65,8 @@ impl Batch {
             let follows_savepoint = std::mem::replace(&mut self.has_savepoint, true);
             in_savepoint(work, connection, may_grow, follows_savepoint).await
         } else {
-            // Take the write lock up front. A transaction that starts with a read would fail
-            // without waiting if another process writes before it does.
+            // Take the write lock up front. If the transaction started with a read, and another
+            // process then wrote, our first write would fail at once instead of waiting.
             connection.script("begin immediate").await?;
             run(work, connection, may_grow).await.map(Ok)
         };
@@ -109,8 +109,8 @@ impl Batch {
             self.connection = None;
         }
 
-        // The error may have been caused by one write, such as a duplicate key. Report a general
-        // failure to the other writes, so that they do not mistake it for their own result.
+        // The error may belong to just one write, as with a duplicate key. Report a general failure
+        // to the other writes, so that they do not mistake that error for their own.
         self.end(&Err(match error {
             DbError::DiskFull => DbError::DiskFull,
             _ => DbError::unavailable(format!("the group commit has failed: {error}")),
@@ -125,8 +125,8 @@ impl Batch {
         }
     }
 
-    /// Returns the free disk space, or `u64::MAX` if it is unknown. That only disables the reserve,
-    /// because SQLite still reports a full disk.
+    /// Returns the free disk space, or `u64::MAX` if it is unknown. In that case, `disk_reserve` is
+    /// not enforced, but SQLite still reports a full disk.
     fn free_bytes(&self) -> u64 {
         self.connector.file().and_then(|file| disk::free_bytes(file).ok()).unwrap_or(u64::MAX)
     }
@@ -154,8 +154,8 @@ async fn in_savepoint(
     }
 }
 
-/// Runs a write. Unless `may_grow` is set, it fails if it makes the file larger, but it can still
-/// delete rows, and reuse the pages that deletions have freed.
+/// Runs a write. If `may_grow` is false, the write must not make the database file larger, or it
+/// fails. Deleting rows and reusing the pages that deletions have freed is still allowed.
 async fn run(work: Work, connection: &mut Connection, may_grow: bool) -> Result<Finished, DbError> {
     if may_grow {
         return work.run(connection).await;

@@ -1,9 +1,10 @@
 //! Tracks the clients whose writes are slow, and makes them pause.
 //!
-//! Fair turns are not enough for a single connection, because a running write cannot be preempted.
-//! A client that always has a slow write queued would start one whenever the connection is briefly
-//! free, and would thus delay every write of the other clients. While others are active, a client
-//! must therefore pause after a slow write for as long as that write took.
+//! All writes share one connection. Giving clients fair turns on it is not enough, because a
+//! running write cannot be preempted. A client that always has a slow write queued would start one
+//! whenever the connection is briefly free, and would thus delay every write of the other clients.
+//! While others are active, a client must therefore pause after a slow write for as long as that
+//! write took, up to `MAX_PAUSE`.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -14,17 +15,18 @@ use crate::client::Client;
 
 const SLOW: Duration = Duration::from_millis(50);
 
-/// How long a client counts as slow, or as active.
+/// How long a client counts as slow after a slow write, and as active after any write.
 const MEMORY: Duration = Duration::from_secs(10);
 
-/// The longest pause. It is shorter than `MAX_WAIT`, so that the client still has time to get a
-/// turn afterward.
+/// The longest pause. It is shorter than `MAX_WAIT`, the limit on waiting for the connection, so
+/// that a paused client still has time to get its turn afterward.
 const MAX_PAUSE: Duration = Duration::from_secs(5);
 
 #[derive(Default)]
 pub(super) struct SlowClients {
-    /// The last slow write of each client. The map stays small, because writes run one at a time,
-    /// so only about `MEMORY / SLOW` slow ones can end within the time for which they are kept.
+    /// The last slow write of each client. An entry is only needed for the duration `MEMORY`.
+    /// Writes run one at a time, so only about `MEMORY / SLOW` slow writes fit into that time, and
+    /// the map stays small.
     writes: HashMap<Client, SlowWrite>,
     /// The last two distinct clients that have written, each with the time of its latest write. The
     /// most recent client is first.
@@ -58,7 +60,8 @@ impl SlowClients {
         write.is_some_and(|write| now < write.ended + MEMORY)
     }
 
-    /// Returns when the pause of a client ends, if it must pause now.
+    /// Returns the time at which the client's pause ends, or `None` if the client does not have to
+    /// pause now.
     pub(super) fn pause_of(&self, client: Option<&Client>, now: Instant) -> Option<Instant> {
         let client = client?;
         let write = self.writes.get(client)?;

@@ -47,8 +47,7 @@ struct Options {
     /// The address for RESP and HTTP/2.
     #[arg(long)]
     side: SocketAddr,
-    /// The address on which to listen for peers. `advertise` is the address that the peers use for
-    /// it.
+    /// The address on which to listen for peers. `advertise` is the address to which peers connect.
     #[arg(long)]
     node: Option<SocketAddr>,
     #[arg(long)]
@@ -198,7 +197,8 @@ async fn events(_: Account) -> Body {
     Body::from_stream(stream::pending::<Result<Bytes, Infallible>>())
 }
 
-/// Answers each token with the name of its account.
+/// Serves a WebSocket on which the client sends tokens. Replies to each token with the name of the
+/// token's account.
 async fn socket(State(app): State<Arc<App>>, upgrade: WebSocketUpgrade) -> Response {
     let upgrade = upgrade.max_message_size(1_000).max_frame_size(1_000).read_buffer_size(1_000);
     let client = Client::current().expect("the server has set it");

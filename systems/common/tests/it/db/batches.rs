@@ -42,7 +42,7 @@ async fn concurrent_calls_share_a_batch_and_get_their_own_outputs() {
 }
 
 #[tokio::test]
-async fn canceled_calls_do_not_pile_up() {
+async fn inputs_of_canceled_calls_do_not_pile_up_behind_a_hanging_batch() {
     let batcher = Batcher::new(async |_: Vec<Arc<()>>| pending::<Result<Vec<()>, _>>().await);
     let input = Arc::new(());
 

@@ -1,4 +1,4 @@
-//! Each wait has a timeout, and the database works again afterward.
+//! Checks that waits for the database time out, and that the database works again afterward.
 
 use std::time::{Duration, Instant};
 
@@ -112,7 +112,8 @@ async fn a_frozen_lock_holder_delays_writes_by_one_timeout_and_blocks_no_reads()
     let other = open(&data).await;
     other.execute(insert(1)).await.unwrap();
 
-    // Let one transaction of the node that will freeze take the lock, while seven more wait for it.
+    // Start eight transactions on the node that will freeze. One takes the lock, and the other
+    // seven wait for it.
     let mut transactions = join_all((0..8).map(|_| frozen.begin().map(Result::unwrap))).await;
     transactions[0].execute(sql!(LOCK)).await.unwrap();
     assert!(
@@ -139,8 +140,8 @@ async fn a_frozen_lock_holder_delays_writes_by_one_timeout_and_blocks_no_reads()
     }
     writes.await;
 
-    // The lock must be free after one idle timeout. If the seven waiting transactions got it in
-    // turn, each would add another 5 s.
+    // The lock must be free after the frozen holder's idle timeout of 5 s. If each of the seven
+    // waiting transactions got the lock in turn, each would add another 5 s.
     while update().await.is_err() {
         assert!(since.elapsed() < RECOVERY);
     }
@@ -148,8 +149,8 @@ async fn a_frozen_lock_holder_delays_writes_by_one_timeout_and_blocks_no_reads()
 
 #[tokio::test]
 async fn opening_an_unreachable_database_fails_soon_without_leaking_the_password() {
-    // This test takes 10 s and uses no server, but skip it without one, so that CI only runs it
-    // once.
+    // This test needs no PostgreSQL server, but it takes 10 s. Skip it in runs without a server, so
+    // that CI does not spend that time twice.
     let Some(_) = postgres() else { return };
     let open = Db::open("postgres://ada:secret@127.0.0.1:1/links", &[]);
 

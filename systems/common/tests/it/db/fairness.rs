@@ -68,7 +68,7 @@ async fn a_flood_from_one_client_does_not_starve_another() {
 }
 
 #[tokio::test]
-async fn a_canceled_query_counts_against_its_client_until_it_ends() {
+async fn a_canceled_query_uses_its_clients_share_of_the_database_while_still_running() {
     const ENDLESS: &str =
         "with recursive n(x) as (select 1 union all select x from n) select count(*) from n";
 
@@ -111,7 +111,8 @@ async fn a_slow_sqlite_writer_pauses_so_that_other_clients_can_write() {
     }
     eventually("the slow writes have begun", async || started.load(SeqCst) > 0).await;
 
-    // If Bob did not have to pause, one of his slow writes would run after each of Ada's eight.
+    // The SQLite writer makes Bob pause between his slow writes. Otherwise, one of them would run
+    // after each of Ada's eight writes.
     for id in 0..8 {
         Client::account("ada").scope(db.execute(insert(id))).await.unwrap();
     }

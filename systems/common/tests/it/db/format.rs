@@ -1,4 +1,4 @@
-//! A database of another format is refused, and stays as it is.
+//! Checks that a database in an incompatible format is refused, and is left unchanged.
 
 use common::db::{Db, sql};
 use testing::Data;

@@ -27,7 +27,7 @@ async fn two_nodes_start_only_if_both_have_redis() {
 }
 
 #[tokio::test]
-async fn a_silent_node_can_be_replaced_and_rejects_writes_when_it_returns() {
+async fn a_node_cut_off_from_the_database_can_be_replaced_and_rejects_writes_on_its_return() {
     let Some(data) = postgres() else { return };
     let proxy = Proxy::start(&data).await;
     let silent = common::Db::open(&proxy.url, &[SCHEMA]).await.unwrap();

@@ -6,7 +6,8 @@ use testing::{Data, program, until};
 
 use super::{SCHEMA, ids, insert, postgres};
 
-/// Returns the URL of the database for a role that may have this many connections.
+/// Creates a PostgreSQL role that may open at most `connections` connections, and returns a
+/// database URL that logs in as that role.
 fn with_limit(data: &Data, connections: u32) -> String {
     let url = data.postgres().unwrap();
     let role = format!("role{}", fastrand::u64(..));
@@ -70,7 +71,7 @@ async fn a_busy_pool_does_not_lock_out_the_health_check() {
 
 #[cfg(feature = "postgres")]
 #[tokio::test]
-async fn the_error_for_a_missing_tls_file_names_it() {
+async fn the_error_for_a_missing_tls_file_includes_the_file_name() {
     for option in ["sslrootcert", "sslcert", "sslkey"] {
         let url = format!("postgres://127.0.0.1:1/notes?sslmode=verify-full&{option}=missing.pem");
         let error = Db::open(&url, &[SCHEMA]).await.unwrap_err().to_string();

@@ -56,7 +56,7 @@ fn items() -> Vec<Item> {
 }
 
 #[tokio::test]
-async fn values_round_trip_as_parameters_as_rows_and_in_lists() {
+async fn sql_values_round_trip_as_parameters_as_rows_and_in_lists() {
     let data = Data::new();
     let db = Db::open(&data.store("items"), &[ITEMS]).await.unwrap();
     let items = items();

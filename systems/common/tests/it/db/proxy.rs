@@ -18,8 +18,8 @@ pub(super) struct Proxy {
 #[derive(Default)]
 struct Shared {
     round_trips: AtomicUsize,
-    /// Canceling this token silences all connections that were accepted while it was the current
-    /// one.
+    /// Canceling this token silences all connections that were accepted since the token was stored
+    /// here.
     silence: Mutex<CancellationToken>,
 }
 

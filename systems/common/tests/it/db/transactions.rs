@@ -111,8 +111,8 @@ async fn concurrent_sqlite_writes_share_a_commit() {
     };
     let commits: HashSet<_> = join_all((0..200).map(write)).await.into_iter().collect();
 
-    // The bound is loose because batches are limited by time, so they are smaller on a busy
-    // machine.
+    // Allow up to 150 commits, because a batch is committed after a fixed time, and so holds fewer
+    // writes on a busy machine.
     assert!(commits.len() <= 150, "200 writes took {} commits", commits.len());
     assert_eq!(ids(&db).await.len(), 200);
 }

@@ -217,9 +217,9 @@ async fn no_job_is_lost_and_no_effect_happens_twice() {
     .await;
 }
 
-/// Checks the fairness bound of self-clocked fair queueing. In any period in which two owners both
-/// have waiting jobs, the total costs of the jobs that run for them differ by at most the sum of
-/// their largest job costs.
+/// Checks the fairness bound of self-clocked fair queueing. Take any period in which two owners
+/// both have waiting jobs, and add up the costs of the jobs that run for each. The two totals may
+/// differ by at most the cost of one owner's largest job plus the cost of the other's.
 #[tokio::test(flavor = "multi_thread")]
 async fn job_owners_get_fair_shares_of_the_workers_whenever_they_arrive() {
     const OWNERS: usize = 4;
@@ -245,8 +245,8 @@ async fn job_owners_get_fair_shares_of_the_workers_whenever_they_arrive() {
                         .cost(all[index].1)
                 };
                 enqueue(&db, (first..all.len()).map(job)).await;
-                // Wait until the scheduler will assign turns to the new jobs, which it does at most
-                // every 100 ms.
+                // Wait 110 ms, so that the scheduler's next lease assigns turns (positions in the
+                // fair order) to the new jobs. It assigns turns at most every 100 ms.
                 sleep(Duration::from_millis(110)).await;
             }
             all.clone()

@@ -23,13 +23,15 @@ fn taking_over(options: &Options, mark: &str) -> Options {
     Options { take_over_objects: Some(mark.to_owned()), ..options.clone() }
 }
 
-/// Returns the value of `--take-over-objects` that the error for a new database names.
+/// Returns the ownership mark of the object location. A new database is refused there, and the
+/// error names the mark as the value to pass to `--take-over-objects`.
 async fn current_mark(options: &Options) -> String {
     let error = open_with(&Data::local(), options).await.unwrap_err().to_string();
     error.rsplit_once("--take-over-objects ").unwrap().1.trim_end_matches('`').to_owned()
 }
 
-/// Copies a database as an operator would without `--backup`. The copy has the same epoch.
+/// Makes a plain copy of a database, as an operator would with `cp` or `pg_dump`. Unlike one made
+/// with `--backup`, the copy keeps the original's epoch.
 fn copy_of(data: &Data, is_local: bool) -> Data {
     let copy = if is_local { Data::local() } else { Data::new() };
     if let Some((from, to)) = data.postgres().zip(copy.postgres()) {
@@ -62,7 +64,7 @@ fn write_files(root: &Path, names: &[&str]) {
 }
 
 #[tokio::test]
-async fn a_database_copy_deletes_no_objects_until_it_takes_them_over() {
+async fn a_database_copy_cannot_delete_shared_objects_without_take_over_objects() {
     let place = Data::local().with_objects();
     let options = shared(&place);
     let data = Data::new();
@@ -80,8 +82,8 @@ async fn a_database_copy_deletes_no_objects_until_it_takes_them_over() {
     guest.delete("v/new").await.unwrap();
     assert_destroys_nothing(&original).await;
 
-    // Suppose that the option was left in a script, and someone uses that script to test the next
-    // backup. The old value must not take over the objects again.
+    // Suppose that `--take-over-objects` was left in a script, and someone uses that script to test
+    // the next backup. The option's outdated value must not let that copy take over the objects.
     assert_destroys_nothing(&open_with(&copy_of(&copy, false), &take_over).await.unwrap()).await;
 }
 
@@ -112,14 +114,14 @@ async fn the_objects_in_a_copied_data_directory_belong_to_the_copy() {
 }
 
 #[tokio::test]
-async fn an_unmarked_nonempty_location_is_refused_and_a_takeover_keeps_foreign_files() {
+async fn a_nonempty_location_without_an_owner_is_refused_and_a_takeover_keeps_unrelated_files() {
     let place = Data::local().with_objects();
     let options = shared(&place);
     let raw = Objects::open_unchecked(options.objects.as_ref().unwrap()).unwrap();
     let data = Data::new();
 
-    // Any content must be refused, even a name that fits the layout, because it could belong to
-    // another installation.
+    // A location without an ownership mark must be refused if it has any content. Even a name that
+    // fits our layout could belong to another installation.
     for name in ["v/old", "v/notes.txt"] {
         raw.put(name, "".into()).await.unwrap();
         assert_eq!(current_mark(&options).await, "unmarked");
@@ -138,7 +140,7 @@ async fn an_unmarked_nonempty_location_is_refused_and_a_takeover_keeps_foreign_f
 }
 
 #[tokio::test]
-async fn foreign_files_in_the_default_directory_are_never_deleted() {
+async fn cleanup_keeps_unrelated_files_in_the_default_object_directory() {
     let foreign =
         ["Invoice #12.pdf", "code/C# notes.txt", "v/report.txt#1", "v/7/a#b", "v/7/a.txt"];
     let data = Data::new();
@@ -182,7 +184,7 @@ async fn uploads_fail_while_the_disk_is_unmounted() {
 }
 
 #[tokio::test]
-async fn a_new_database_refuses_a_default_directory_with_unmarked_objects() {
+async fn a_new_database_refuses_a_nonempty_default_directory_without_an_ownership_mark() {
     let data = Data::new();
     let root = data.directory().join("test-objects");
     write_files(&root, &["v/old"]);
@@ -195,14 +197,15 @@ async fn a_new_database_refuses_a_default_directory_with_unmarked_objects() {
 }
 
 #[tokio::test]
-async fn a_database_refuses_other_object_locations_until_it_takes_one_over() {
+async fn a_database_refuses_a_different_object_location_without_take_over_objects() {
     let places = [(); 2].map(|()| Data::local().with_objects());
     let [own, empty] = places.each_ref().map(shared);
     let data = Data::new();
     open_with(&data, &own).await.unwrap();
 
-    // Simulate a missing mount, and then a forgotten `--objects`. The empty location is tried
-    // twice, because the first refusal must not leave a mark that lets the second start succeed.
+    // Simulate a missing mount (`empty`), and then a forgotten `--objects`. Try `empty` twice, to
+    // check that the first attempt does not write an ownership mark that lets the second one
+    // succeed.
     for wrong in [&empty, &empty, &Options::default()] {
         let error = open_with(&data, wrong).await.unwrap_err().to_string();
         assert!(error.contains("--take-over-objects unmarked"), "{error}");
@@ -213,7 +216,8 @@ async fn a_database_refuses_other_object_locations_until_it_takes_one_over() {
     open_with(&data, &taking_over(&empty, "unmarked")).await.unwrap();
     assert!(open_with(&data, &empty).await.unwrap().is_owned());
 
-    // The former location still has this database's mark, but must now be refused.
+    // The former location still has this database's ownership mark, but the database must now
+    // refuse to use it.
     let error = open_with(&data, &own).await.unwrap_err().to_string();
     assert!(error.contains("another location"), "{error}");
     open_with(&data, &taking_over(&own, &current_mark(&own).await)).await.unwrap();
@@ -221,7 +225,7 @@ async fn a_database_refuses_other_object_locations_until_it_takes_one_over() {
 }
 
 #[tokio::test]
-async fn concurrent_first_starts_agree_on_one_location() {
+async fn nodes_that_first_start_concurrently_agree_on_one_object_location() {
     for (second, successes) in [(0, 2), (1, 1)] {
         let places = [(); 2].map(|()| Data::local().with_objects());
         let options = places.each_ref().map(shared);

@@ -4,7 +4,8 @@ use voussoir::breaker::ErrorClass;
 pub(crate) fn classify(error: &sqlx::Error) -> ErrorClass {
     match error {
         sqlx::Error::PoolTimedOut => ErrorClass::Unsent,
-        // The commit may have arrived before the connection broke, even with `ConnectionRefused`.
+        // The commit may have arrived before the connection broke. That is true even for
+        // `ConnectionRefused`, which Linux can also report for an established connection.
         sqlx::Error::Io(_) | sqlx::Error::Protocol(_) | sqlx::Error::WorkerCrashed => {
             ErrorClass::Transient
         }

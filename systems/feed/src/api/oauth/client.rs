@@ -29,8 +29,8 @@ pub(super) struct Client {
     website: Option<String>,
     redirect_uris: Vec<String>,
     scopes: Scopes,
-    /// The client secret, hashed twice. Hashing it once gives the secret of [the app's own
-    /// token](super::Token), so this field can verify both.
+    /// The client secret, hashed twice. The secret of [the app's own token](super::Token) is the
+    /// client secret hashed once, so this field can verify both secrets.
     pub(super) verifier: String,
 }
 
@@ -68,8 +68,8 @@ impl Client {
         params.get("client_id").and_then(Self::from_id).ok_or(UNKNOWN)
     }
 
-    /// Authenticates the app, and returns it with its secret. The credentials are in the parameters
-    /// or in `Authorization`.
+    /// Authenticates the app, and returns the app and its secret. The credentials come from the
+    /// request's parameters or from the `Authorization` header.
     pub(super) fn authenticate(params: &Params, headers: &HeaderMap) -> Result<(Self, String)> {
         let basic =
             credentials(headers, "basic").and_then(|pair| BASE64_STANDARD.decode(pair).ok());
@@ -97,7 +97,8 @@ impl Client {
         known.and_then(|uri| safe_url(uri)).ok_or(FeedError::oauth("invalid_request", description))
     }
 
-    /// Returns the `scope` of a request, which must be within the registered ones.
+    /// Returns the scopes in the request's `scope` parameter. Fails unless the app has registered
+    /// all of them.
     pub(super) fn requested_scopes(&self, params: &Params) -> Result<Scopes> {
         let requested = Scopes::parse(params.all("scope"));
         let is_registered = |scopes: &Scopes| scopes.iter().all(|scope| self.scopes.allow(scope));

@@ -60,8 +60,8 @@ impl fmt::Display for Token {
     }
 }
 
-/// Returns a hash of the app and the scopes, which the database stores with the secret to bind the
-/// three together.
+/// Returns a hash of the app and the scopes. The database stores this hash with the token's secret,
+/// so that the secret is valid only for this app and these scopes.
 fn grant(client: &Client, scopes: &Scopes) -> String {
     hash(&format!("{}.{scopes}", client.id()))
 }

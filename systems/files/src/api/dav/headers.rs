@@ -45,8 +45,8 @@ pub(super) fn overwrite(headers: &HeaderMap) -> Result<bool> {
 }
 
 pub(super) fn destination(headers: &HeaderMap, mount: &Mount) -> Result<FilePath> {
-    // Encode spaces before parsing the URL, because some clients send spaces and non-ASCII
-    // characters unencoded.
+    // Some clients leave spaces and non-ASCII characters unencoded. `Uri` rejects spaces, so encode
+    // them before parsing.
     let url = text(headers, "destination").filter(|url| !url.contains('#'));
     let url = url.and_then(|url| url.replace(' ', "%20").parse::<Uri>().ok());
     let url = url.ok_or_else(|| Error::invalid("Destination", "a percent-encoded URL"))?;
@@ -68,7 +68,8 @@ fn is_this_server(headers: &HeaderMap, host: &str) -> bool {
     names.any(|name| name.host().eq_ignore_ascii_case(host))
 }
 
-/// Returns the first timeout that the client asks for, within the bounds of the server.
+/// Returns the first lock timeout in the `Timeout` header, clamped to between one second and
+/// `MAX_TIMEOUT`. The default is `MAX_TIMEOUT`.
 pub(super) fn timeout(headers: &HeaderMap) -> Duration {
     let first = text(headers, "timeout").and_then(|line| line.split(',').next());
     let seconds = first.and_then(|first| first.split_once('-')?.1.trim().parse().ok());

@@ -21,7 +21,8 @@ use crate::path::FilePath;
 use crate::properties::{Name, Property};
 use crate::tree::Tree;
 
-/// The live properties that `allprop` returns. Of these, clients can only set `displayname`.
+/// The live (server-maintained) properties that an `allprop` request returns. Of these, clients can
+/// only set `displayname`.
 pub(super) const LIVE: [&str; 8] = [
     "resourcetype",
     "displayname",
@@ -39,7 +40,7 @@ pub(super) const QUOTA: [&str; 2] = ["quota-available-bytes", "quota-used-bytes"
 /// A listing is sent in frames of about this many bytes.
 const FRAME: usize = 32 << 10;
 
-/// What a client asks for.
+/// The properties that a `PROPFIND` request asks for.
 struct Selection {
     has_all: bool,
     has_values: bool,
@@ -121,7 +122,8 @@ struct Listing {
 
 impl Listing {
     /// Streams the listing, starting with the frame `first`. An error aborts the connection,
-    /// because a sync client would treat the entries missing from a shortened listing as deleted.
+    /// because a sync client that got a truncated listing would treat the missing entries as
+    /// deleted.
     fn into_body(self, first: String) -> Body {
         let next = async |(mut listing, first): (Self, Option<String>)| {
             let frame = match first {
@@ -134,7 +136,8 @@ impl Listing {
         Body::from_stream(stream::try_unfold((self, Some(first)), next))
     }
 
-    /// Appends entries to `frame` until it is full, and the closing tag if no entries are left.
+    /// Appends entries to `frame` until it is full. If no entries are left, also appends the
+    /// closing tag.
     async fn fill(&mut self, mut frame: String) -> Result<String> {
         // Yield once per frame. Otherwise, a large listing could run for a long time without giving
         // the thread to other clients' requests.
@@ -207,7 +210,8 @@ impl Listing {
         )
     }
 
-    /// Returns the element of a property, if the entry has it.
+    /// Returns the XML element for the property `name`, or `None` if the entry has no such
+    /// property.
     fn property(&self, entry: &Entry, dead: &[Property], name: &Name) -> Option<String> {
         if let Some(property) = dead.iter().find(|property| property.name == *name) {
             return Some(property.xml.clone());

@@ -53,7 +53,8 @@ pub(super) async fn proppatch(dav: &Dav, body: Body) -> Result<Response> {
     Ok(report(dav, &entry, &instructions, |_| true, StatusCode::OK))
 }
 
-/// Returns the last instruction for each property.
+/// Parses a `PROPPATCH` body. If it has several instructions for one property, only the last one is
+/// returned.
 fn parse(text: &str) -> Result<Vec<Instruction>> {
     let document = xml::parse(text, "propertyupdate")?;
     let mut elements = Vec::new();

@@ -76,8 +76,8 @@ pub(super) fn child<'a, 't>(node: Node<'a, 't>, name: &str) -> Option<Node<'a, '
     node.children().find(|child| is(*child, name))
 }
 
-/// Returns the names of some property elements. Their total size is limited, because a response
-/// repeats them for each entry.
+/// Returns the names of the given property elements. The total size of the names is limited,
+/// because a response repeats them for each file or folder that it lists.
 pub(super) fn names<'a, 't: 'a>(elements: impl Iterator<Item = Node<'a, 't>>) -> Result<Vec<Name>> {
     let mut names = Vec::new();
     let mut bytes = 0;
@@ -159,7 +159,7 @@ pub(crate) fn escape(text: &str) -> String {
     escaped
 }
 
-/// Returns the element of a property without a value.
+/// Returns an empty XML element with a property's name, such as `<D:getetag/>`.
 pub(super) fn empty_element(Name { namespace, local }: &Name) -> String {
     match namespace.as_str() {
         DAV => format!("<D:{local}/>"),

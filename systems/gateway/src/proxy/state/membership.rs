@@ -17,15 +17,15 @@ use crate::upstream::cluster::Cluster;
 use crate::upstream::leases::{Condition, Refusal, registered_server};
 use crate::upstream::{health, loops};
 
-/// The number of changes that may wait for a new process to read them.
+/// The maximum number of changes that can be queued for the new process during a restart.
 const MAX_UNSENT: usize = 10_000;
 
-/// A change that a process passes to its successor.
+/// A change that the old process passes to the new process during a restart.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Change {
-    /// A server has registered. `token` is its cluster's token; if the new process has a different
-    /// one, it drops the registration.
+    /// A server has registered. `token` is the registration token of its cluster. If the new
+    /// process has a different token for that cluster, it drops the registration.
     Registered {
         cluster: String,
         id: String,
@@ -79,7 +79,7 @@ impl State {
         Ok(true)
     }
 
-    /// Removes a server if it has registered.
+    /// Removes the registered server with this id. Does nothing if there is none.
     pub(crate) fn leave(&self, id: &str) -> Result<(), Error> {
         let mut sources = self.sources.lock();
         let Some(server) = sources.leases.remove(id) else { return Ok(()) };
@@ -117,7 +117,8 @@ impl State {
         }
     }
 
-    /// Removes the servers whose leases have expired, except for the last healthy ones.
+    /// Removes the servers whose leases have expired. A server that has stayed healthy is kept
+    /// until another server can take over.
     pub(crate) fn expire(&self) -> Result<(), Error> {
         let Sources { config, leases, .. } = &mut *self.sources.lock();
         let gone = leases.expire(config, Instant::now(), |server| self.condition(server));

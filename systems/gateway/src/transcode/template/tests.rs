@@ -98,7 +98,7 @@ proptest! {
     }
 
     #[test]
-    fn captures_the_values_that_a_client_has_expanded(
+    fn matching_a_path_recovers_the_values_that_a_client_put_into_the_template(
         model in models(),
         words in vec("([a/:% +?é]|%2F|%2f|2F){1,4}", 9),
         many in 0..3_usize,
@@ -127,7 +127,7 @@ proptest! {
     }
 
     #[test]
-    fn no_input_panics(text in "/[a/{}*=:%.é]{0,12}", path in "[a/:%2Fé]{0,12}") {
+    fn parsing_and_matching_templates_never_panics(text in "/[a/{}*=:%.é]{0,12}", path in "[a/:%2Fé]{0,12}") {
         if let Ok(template) = text.parse::<Template>() {
             template.capture(&path);
         }
@@ -135,7 +135,7 @@ proptest! {
 }
 
 #[test]
-fn specific_templates_come_first() {
+fn specific_templates_take_precedence_over_general_ones() {
     let order = ["/{x=**}:get", "/a/b", "/a/{x}", "/a", "/a/**/b", "/a/**", "/{x}/b", "/**"];
     for pair in order.windows(2) {
         let [first, second] = [pair[0], pair[1]].map(parse);

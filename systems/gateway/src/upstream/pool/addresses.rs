@@ -30,7 +30,8 @@ pub(super) struct Addresses {
 type Lookups = Shared<BoxFuture<'static, Option<Balanced<Arc<Endpoint>>>>>;
 
 impl Addresses {
-    /// Starts tracking the host's addresses. The DNS lookups continue until the result is dropped.
+    /// Starts tracking the host's addresses. The DNS lookups continue until the returned
+    /// `Addresses` is dropped.
     pub(super) fn follow(connector: Arc<Connector>) -> Self {
         let endpoints = Balancer::builder(Algorithm::RoundRobin).build().expect("valid options");
         let address = connector.host.parse().ok().map(|ip| SocketAddr::new(ip, connector.port));
@@ -52,8 +53,9 @@ impl Addresses {
         let reachable = self.endpoints.pick_if(|it| is_new(it) && !it.value().is_down());
         let pick = reachable.or_else(|_| self.endpoints.pick_if(is_new)).ok()?;
         let endpoint = Arc::clone(pick.value());
-        // Report no outcome to the balancer, so that it never ejects an endpoint and probes it with
-        // real requests. An endpoint that is down tests its own recovery in the background.
+        // Report no outcome to the balancer. Otherwise, the balancer could eject an endpoint, and
+        // then use real requests to test whether it has recovered. An endpoint that is down does
+        // that test itself, in the background.
         pick.ignore();
         Some(endpoint)
     }
@@ -84,8 +86,8 @@ impl Addresses {
             problem: Problem::ConnectFailed,
             cause: format!("cannot resolve `{}`", self.connector.host),
         });
-        // Do not mark the upstream as unreachable after a mere timeout. One client's burst can
-        // cause that, by filling the server's listen backlog.
+        // Do not mark the upstream as unreachable after a mere timeout. A single client's burst can
+        // cause connect timeouts by filling the server's listen backlog.
         if error.problem == Problem::ConnectFailed {
             self.connector.is_unreachable.store(true, Relaxed);
         }

@@ -28,8 +28,8 @@ const CLIENTS: [Clients; 4] = [
     ("many clients", |number| 1 + (number % 200) as u8),
 ];
 
-/// Starts one server for each pair of a name and extra upstream options, and a gateway with the
-/// default health checks in front of them.
+/// Starts a server for each entry of `upstreams`, which is a name and extra upstream options. Then
+/// starts a gateway in front of these servers, with the default health checks.
 async fn start(upstreams: &[(&'static str, &str)]) -> (Gateway, Vec<Arc<Server>>) {
     let mut options = "[health]\n".to_owned();
     let mut servers = Vec::new();

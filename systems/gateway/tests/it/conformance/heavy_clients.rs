@@ -114,7 +114,7 @@ fn loads() -> Vec<Load> {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "its floods would disturb the other tests, so run it alone"]
-async fn a_heavy_client_is_served_as_well_as_through_nginx() {
+async fn the_gateway_serves_a_heavy_client_at_least_as_well_as_nginx_does() {
     if !testing::installed("nginx") {
         return;
     }
@@ -192,7 +192,8 @@ impl Load {
         .await
     }
 
-    /// Sends all requests, and returns the errors of those without a complete response.
+    /// Sends all requests, and returns an error for each request that did not get a complete
+    /// response.
     async fn errors(self, proxy: SocketAddr, is_http2: bool) -> Vec<String> {
         let shared = if is_http2 { self.requests.div_ceil(STREAMS) } else { 0 };
         let shared = join_all((0..shared).map(|_| http2(proxy))).await;

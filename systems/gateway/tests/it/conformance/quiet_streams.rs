@@ -1,5 +1,5 @@
-//! Thousands of clients, each with its own address, keep one quiet stream open. The gateway must
-//! serve them all, and its memory use is compared with nginx's.
+//! Thousands of clients, each with its own address, keep one idle stream open each. The gateway
+//! must serve them all, and its memory use is compared with nginx's.
 
 use std::future::pending;
 use std::net::SocketAddr;
@@ -39,7 +39,7 @@ enum Client {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "its floods would disturb the other tests, so run it alone"]
-async fn quiet_streams_are_all_served_with_little_memory() {
+async fn thousands_of_idle_streams_stay_open_and_use_little_memory() {
     if !testing::installed("nginx") {
         return;
     }
@@ -74,8 +74,8 @@ async fn quiet_streams_are_all_served_with_little_memory() {
         let theirs = peak_memory(&nginx.0);
 
         println!("{kind:?}: {ours} MB in the gateway, and {theirs} MB in nginx");
-        // The goal is at most twice nginx's memory. Event streams need 2.4 times as much, because
-        // hyper keeps five buffers for each of them, so they get a higher limit.
+        // The goal is at most twice nginx's memory. Event streams get a higher limit, because hyper
+        // keeps five buffers for each stream, which takes 2.4 times nginx's memory.
         let factor = if kind == Kind::Events { 3 } else { 2 };
         assert!(ours <= factor * theirs, "{kind:?}");
     }

@@ -1,4 +1,5 @@
-//! The upstream HTTP server that the gateways of all conformance scenes share.
+//! The upstream HTTP server for the conformance suite. The suite starts many gateways, which share
+//! this server.
 
 use std::convert::Infallible;
 use std::io;
@@ -34,8 +35,9 @@ pub(super) fn start() -> SocketAddr {
 
     let socket = TcpSocket::new_v4().unwrap();
     socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
-    // Use a long listen backlog. If an attack filled it, the suite's probe requests would be
-    // delayed here, no matter how well the gateway behaves.
+    // Use a long listen backlog. If one of the suite's floods filled the backlog, the requests that
+    // check the gateway's health would be delayed by this server, no matter how well the gateway
+    // behaves.
     let listener = socket.listen(4096).unwrap();
     let address = listener.local_addr().unwrap();
 

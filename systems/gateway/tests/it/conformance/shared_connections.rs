@@ -1,5 +1,5 @@
-//! Heavy honest clients whose requests share an HTTP/2 connection. What some of these requests do
-//! must not harm the others, just as it does not through nginx.
+//! Tests with busy but legitimate clients whose requests share one HTTP/2 connection. Requests that
+//! are rate limited or canceled must not harm the others. nginx serves as the reference.
 
 use std::cell::Cell;
 use std::net::SocketAddr;
@@ -21,7 +21,7 @@ use crate::tls::certificate;
 /// The rate limit of each tenant, in requests per second. It is also the burst.
 const LIMIT: u32 = 20;
 
-/// The number of the modest tenant's requests, and the pause between two of them.
+/// How many requests the tenant that stays within its rate limit sends, and the pause between them.
 const MODEST_REQUESTS: u32 = 40;
 const MODEST_PAUSE: Duration = Duration::from_millis(110);
 
@@ -113,7 +113,7 @@ async fn modest_latency(proxy: SocketAddr) -> Duration {
 /// send the `POST` again, and the order would be placed twice.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "its floods would disturb the other tests, so run it alone"]
-async fn a_post_runs_only_once_when_a_browser_cancels_requests_on_a_stalled_link() {
+async fn a_post_runs_only_once_when_a_browser_cancels_requests_on_a_stalled_connection() {
     if !testing::installed("nginx") || !testing::has_clients() {
         return;
     }
@@ -137,7 +137,8 @@ async fn a_post_runs_only_once_when_a_browser_cancels_requests_on_a_stalled_link
     assert_eq!(shop.orders_through(listen), 1);
 }
 
-/// A server that counts orders, and answers them only when the page tells it to.
+/// A server that counts `/order` requests, and answers them only after the test's web page has
+/// requested `/finish-order`.
 struct Shop {
     server: Upstream,
     orders: watch::Sender<usize>,
@@ -170,7 +171,8 @@ impl Shop {
         Self { server: server.await, orders }
     }
 
-    /// Lets Chromium place one order, and returns how many have arrived.
+    /// Lets Chromium place one order through `proxy`, and returns how many orders the server has
+    /// received.
     fn orders_through(&self, proxy: SocketAddr) -> usize {
         testing::client(
             "gateway-cancel.mjs",

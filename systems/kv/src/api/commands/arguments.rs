@@ -19,7 +19,8 @@ pub(super) fn number<T: FromStr>(text: &[u8]) -> Outcome<T> {
     number.map_err(|_| invalid("value is not an integer or out of range"))
 }
 
-/// Checks the length of a value or a token.
+/// Returns `bytes`, or an error if they are longer than 1 MiB. `what` names the argument in the
+/// error.
 pub(super) fn limited(what: &str, bytes: &Bytes) -> Outcome<Bytes> {
     if bytes.len() > 1 << 20 {
         return Err(invalid(format!("{what} too long: at most 1 MiB")));

@@ -1,4 +1,5 @@
-//! The multi-key commands. Each key is an operation of its own, so they are not atomic.
+//! The multi-key commands. They are not atomic, because each key is read or written in a separate
+//! operation.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -56,8 +57,8 @@ pub(super) async fn write(
         results.extend_from_slice(&written);
 
         let Some(failure) = written.into_iter().find_map(Result::err) else { continue };
-        // The other kinds of failure promise that nothing has changed. If any key was written, or
-        // may have been, report the whole command as indeterminate instead.
+        // Any failure other than `Indeterminate` tells the client that nothing has changed. So if
+        // any key was written, or may have been, report the whole command as indeterminate.
         if results.iter().any(|result| matches!(result, Ok(_) | Err(Failure::Indeterminate(_)))) {
             return Err(Failure::Indeterminate(failure.reason().into()));
         }

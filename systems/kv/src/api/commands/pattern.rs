@@ -1,5 +1,6 @@
-//! Redis's glob patterns: `*`, `?`, `[abc]`, `[^a-c]`, and `\` before a special character. Glob
-//! libraries do not fit, because they follow the rules for file names and do not take bytes.
+//! Redis's glob patterns: `*`, `?`, `[abc]`, `[^a-c]`, and `\` before a special character. We
+//! cannot use a glob library, because those follow the rules for file names, and match strings
+//! instead of bytes.
 
 /// Returns whether the whole key matches the pattern.
 pub(super) fn matches(mut pattern: &[u8], mut key: &[u8]) -> bool {
@@ -18,7 +19,8 @@ pub(super) fn matches(mut pattern: &[u8], mut key: &[u8]) -> bool {
     pattern.iter().all(|byte| *byte == b'*')
 }
 
-/// Returns the rest of the pattern if its first element matches the byte.
+/// If the pattern's first element (such as `a`, `?`, or `[a-c]`) matches `byte`, returns the
+/// pattern without that element.
 fn take(pattern: &[u8], byte: u8) -> Option<&[u8]> {
     let (mut class, wanted) = match pattern {
         [] => return None,

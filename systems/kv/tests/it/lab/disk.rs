@@ -73,7 +73,8 @@ pub(crate) fn truncate_log(directory: &str) {
     log.set_len(length / 2).unwrap();
 }
 
-/// Overwrites a sector of the write-ahead log with zeros, at a percentage of its length.
+/// Overwrites one sector of the write-ahead log with zeros, starting `percent` percent into the
+/// log.
 pub(crate) fn damage_log(directory: &str, percent: u64) {
     let (log, length) = open_log(directory);
     log.write_all_at(&[0; 512], length * percent / 100).unwrap();

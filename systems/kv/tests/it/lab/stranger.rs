@@ -1,5 +1,5 @@
-//! A second cluster, in which one node has taken over the address of a dead node of the cluster
-//! under test.
+//! A second, unrelated cluster. One of its nodes reuses the address of a node that has died in the
+//! cluster under test.
 
 use std::process::Child;
 
@@ -10,7 +10,7 @@ use super::Lab;
 use super::network::ip;
 use crate::cluster::{connect, run};
 
-/// Three nodes on one machine. Dropping it kills them.
+/// A second cluster of three nodes on one machine. Dropping this value kills the nodes.
 pub(crate) struct Stranger {
     processes: Vec<Child>,
     /// The address for Redis clients, which no client of the first cluster knows.

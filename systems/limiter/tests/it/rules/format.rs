@@ -49,7 +49,7 @@ fn serialized_rules_omit_unset_conditions() {
 }
 
 #[test]
-fn the_order_defaults_to_first_match() {
+fn the_rule_order_defaults_to_first_match() {
     let set: RuleSet = toml::from_str("rules = []").expect("no rules");
     assert_eq!(set, rule_set(FIRST_MATCH, []).unwrap());
     let set: RuleSet = toml::from_str("order = \"all_match\"\nrules = []").expect("no rules");

@@ -17,8 +17,9 @@ fn spaced() -> RuleFields {
     rule("spaced", "leaky 1/s queue 10", "segment:id").path("/{id}/*")
 }
 
-/// Returns rules that allow one request per second for each first path segment, with a queue of 10.
-/// `/a/denied` has the same key as `/a`, but a second rule always denies it.
+/// Returns rules that allow one request per second for each key, with a queue of 10. The key is the
+/// first segment of the path, so `/a/denied` has the same key as `/a`. A second rule always denies
+/// `/a/denied`.
 fn rules() -> Rules {
     let denied = rule("denied", "blocked", "all").path("/a/denied");
     let set = rule_set(ALL_MATCH, [spaced(), denied]).unwrap();

@@ -85,7 +85,7 @@ fn passing(limiter: &Limiter, request: &Request<'_>) -> usize {
 }
 
 #[test]
-fn the_first_rule_that_applies_decides_alone() {
+fn with_first_match_only_the_first_matching_rule_is_checked() {
     let limiter = limiter(
         FIRST_MATCH,
         [
@@ -123,7 +123,7 @@ fn with_all_match_a_denied_request_takes_no_tokens_from_any_rule() {
 }
 
 #[test]
-fn a_blocked_rule_is_reported_in_preference_to_other_denials() {
+fn a_rule_whose_limit_is_blocked_is_reported_in_preference_to_other_denials() {
     let rules = [rule("1/h", "1/h", "all"), rule("blocked", "blocked", "all").path("/a")];
     let limiter = limiter(ALL_MATCH, rules);
     assert!(limiter.check(&to("/")).is_allowed());
@@ -188,7 +188,7 @@ fn each_kind_of_key_gives_different_values_separate_limits() {
 }
 
 #[test]
-fn segments_are_found_by_their_names() {
+fn a_segment_key_uses_the_path_segment_with_the_given_name() {
     for (key, same, other) in [
         ("segment:id", "/x/../users/./7/posts/8", "/users/8/posts/a%20b"),
         ("segment:post", "/users/8/posts/a%20b", "/users/7/posts/8"),
@@ -323,14 +323,14 @@ fn a_reload_keeps_the_counts_of_rules_with_the_same_name_and_key() {
     }
 }
 
-/// Returns how many rules without conditions a set with this order can contain. With `first_match`,
-/// a second one could never be reached.
+/// Returns how many rules without conditions a rule set can contain, given its `order` option. With
+/// `first_match`, a second such rule could never be reached.
 fn max_unconditional_rules(order: &str) -> usize {
     if order == FIRST_MATCH { 1 } else { usize::MAX }
 }
 
 #[test]
-fn a_clock_set_back_locks_nobody_out() {
+fn setting_the_clock_back_locks_nobody_out() {
     for order in [FIRST_MATCH, ALL_MATCH] {
         let clock = ManualClock::new();
         clock.set(Nanos::from_secs(100_000));
@@ -490,9 +490,9 @@ fn rules_with_shared_keys_count_exactly_the_allowed_requests() {
     }
 }
 
-/// One client sends three requests at once, of which its own limit allows one. If its denied
-/// requests took tokens from the shared limit even for a moment, the other client would sometimes
-/// be denied.
+/// One client sends three requests at once, and its per-client limit allows only one. If the two
+/// denied requests took tokens from the shared limit even for a moment, a second client would
+/// sometimes be denied.
 #[test]
 fn denied_requests_never_take_tokens_of_later_rules() {
     for round in 0..20 * rounds() {
@@ -550,7 +550,7 @@ fn the_error_for_an_invalid_rule_names_the_rule() {
 }
 
 #[test]
-fn a_rule_that_is_never_reached_is_refused() {
+fn an_unreachable_rule_is_a_configuration_error() {
     let all = || rule("before", "1/s", "client");
     let one = || rule("a", "1/s", "client");
     let api = || all().path("/api/*");
@@ -608,8 +608,8 @@ fn rule_stats_count_decisions_and_survive_a_reload() {
     ];
     let limiter = limiter(ALL_MATCH, rules);
 
-    // This path has two keys in the `users` rule (`a/b` and `a`), but each request must be counted
-    // only once.
+    // This path can be read in two ways, which gives it two keys in the `users` rule (`a/b` and
+    // `a`). Even so, the rule's stats must count each request only once.
     assert_eq!(passing(&limiter, &to("/users/a%2Fb")), 3);
     assert_eq!(counts(&limiter), ["all 3/0", "users 3/7", "shadow 1/9", "unused 0/0"]);
 
@@ -678,7 +678,7 @@ fn a_refused_request_takes_no_tokens_of_other_rules() {
 /// Guards against nesting each rule's check inside the previous one, which would overflow the stack
 /// with this many rules.
 #[test]
-fn a_request_can_count_in_a_thousand_rules() {
+fn a_request_can_match_a_thousand_rules_without_a_stack_overflow() {
     let rules = (0..1000).map(|number| rule(&number.to_string(), "2/h", "client"));
     assert_eq!(passing(&limiter(ALL_MATCH, rules), &to("/")), 2);
 }

@@ -24,22 +24,22 @@ use super::support::{FIRST_MATCH, Request, frozen, rule, to};
 const SITES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../testing/clients/sites");
 
 #[test]
-fn no_spelling_reaches_a_handler_of_flask_uncounted() {
+fn no_spelling_of_a_path_evades_the_limit_of_a_flask_handler() {
     if has_python(&["flask", "gunicorn"]) {
         try_spellings("python3 -B -m gunicorn --no-control-socket flask_routes:app --bind");
     }
 }
 
 #[test]
-fn no_spelling_reaches_a_handler_of_express_uncounted() {
+fn no_spelling_of_a_path_evades_the_limit_of_an_express_handler() {
     let exists = Path::new(SITES).join("../node_modules/express").is_dir();
     if installed("node") && require(exists, "run `npm ci` in systems/testing/clients") {
         try_spellings("node express_routes.mjs");
     }
 }
 
-/// The sites' routes: the name of the handler (and of its rule), its pattern, and a normal path to
-/// it. `health` is exempt from limits. All other paths go to a handler named `other`.
+/// The routes of the test servers, as `(name, pattern, normal path)`. A handler and its rule have
+/// the same name. `health` is exempt from limits. All other paths go to a handler named `other`.
 const ROUTES: [(&str, &str, &str); 5] = [
     ("login", "/login", "/login"),
     ("tasks", "/tasks/{id}", "/tasks/caf%C3%A9"),
@@ -85,8 +85,8 @@ fn try_spellings(command: &str) {
     }
 }
 
-/// The spellings, other than the normal paths, that have reached a rate-limited handler. The test
-/// fails if there are too few, because it would then prove nothing.
+/// The alternative spellings of paths that have reached a rate-limited handler. The test fails if
+/// there are too few, because it would then prove nothing.
 #[derive(Default)]
 struct Coverage {
     reached: BTreeSet<Vec<u8>>,
@@ -105,8 +105,9 @@ fn try_spelling(
     let Some(handled) = server.send(method, target) else { return Ok(()) };
     coverage.add(&handled, target);
 
-    // Unless the rules refuse the request with 400, it must take the only token for its handler and
-    // id. We check that below, by seeing whether the normal path is then denied.
+    // Unless the rules refuse the request with 400, they must count it. Most rules allow just one
+    // request per day, so we check below that a second request, with the path's normal spelling, is
+    // denied.
     let rules = rules();
     let request = Request { method, ..to(target) };
     if request.send_now(&rules).status == 400 {
@@ -291,7 +292,7 @@ struct Server {
 }
 
 impl Server {
-    /// Starts a site by running `command` with a socket address appended.
+    /// Starts a Flask or Express server by running `command` with a socket address appended.
     fn site(command: &str, directory: &Path) -> Self {
         let socket = directory.join("site");
         let mut words = command.split(' ');

@@ -36,7 +36,7 @@ async fn send(rules: &Rules, user: &str) -> Verdict {
 }
 
 #[tokio::test]
-async fn processes_share_rules_and_a_denied_request_counts_in_none() {
+async fn processes_share_rule_counts_and_a_denied_request_counts_against_no_rule() {
     let Some(server) = Server::redis().await else { return };
     for algorithm in ["", "fixed", "sliding", "log"] {
         let set = set(&format!("{algorithm} 3/3650day"), &format!("{algorithm} 2/3650day"));

@@ -34,7 +34,7 @@ fn assert_counted_like(pattern: &str, key: &str, path: &str, spellings: &str) {
 }
 
 #[test]
-fn no_spelling_evades_a_rule() {
+fn no_spelling_of_a_path_evades_a_rule() {
     let spellings = r"
         /%6Cogin /%2flogin /%2Flogin%2F /%256Cogin /%25252flogin /%%36%43ogin
         //login /login/ /login// /\login /%5Clogin /login\ /%255clogin
@@ -62,7 +62,7 @@ fn no_spelling_evades_a_rule() {
 }
 
 #[test]
-fn no_spelling_gets_a_new_key() {
+fn no_spelling_of_a_path_gets_a_separate_rate_limit_key() {
     for (path, spellings) in [
         (
             "/users/ada",
@@ -126,14 +126,14 @@ fn different_segment_values_get_different_keys() {
 }
 
 #[test]
-fn a_request_counts_once_however_many_readings_it_has() {
+fn a_request_counts_once_even_if_its_path_has_many_interpretations() {
     let rules = first_match([rule("/login", "3/h", "all"), rule("/*", "5/h", "all")]);
     assert_eq!([(); 4].map(|()| status(&rules, "/x/..%2F/LOGIN;a")), [200, 200, 200, 429]);
     assert_eq!([(); 3].map(|()| status(&rules, "/x")), [200, 200, 429]);
 }
 
 #[test]
-fn a_too_ambiguous_path_is_counted_and_refused_if_a_rule_needs_its_segment() {
+fn an_overly_ambiguous_path_is_counted_and_refused_if_the_key_is_a_segment() {
     let many_readings = format!("/%{}6Cogin", "25".repeat(100));
     let long_readings = format!("/{}/..%252F;a", "a".repeat(30_000));
     let many_keys = format!("/%{}61", "25".repeat(20));
@@ -156,7 +156,7 @@ fn a_path_too_costly_to_analyze_counts_under_every_pattern() {
         format!("/{}%2541;c/%3Fd%20", "한".repeat(1000)),
         format!("/{}%2541;c/%3Fd%20", "%EF%B7%BA".repeat(200)),
         format!("/a{}", "\u{301}\u{316}".repeat(3000)),
-        // The last two paths have few readings, but normalizing (folding) their characters is
+        // The last two paths have few possible interpretations, but normalizing their characters is
         // expensive.
         format!("/{}", "한".repeat(1500)),
         format!("/{}", "+".repeat(40_000)),
@@ -252,10 +252,11 @@ fn a_repeated_header_neither_evades_a_rule_nor_gets_a_new_key() {
 }
 
 proptest! {
-    /// The work budget can run out at any step of the search for readings, or while a segment is
-    /// normalized. The rule must apply wherever that happens.
+    /// Analyzing a path has a limit on its work. Padding can use up that limit at any step of the
+    /// search for the path's interpretations, or while a segment is normalized. The rule must apply
+    /// in each case.
     #[test]
-    fn no_padding_evades_a_rule(
+    fn padding_a_path_does_not_evade_a_rule(
         padding in r"(%20|%2520|%09|%C2%A0|%EF%BB%BF|\+|\.|．){1,3}",
         doublings in 0..12,
         end in r"(|;a|%3Fa|/|/x/\.\.)",

@@ -1,4 +1,5 @@
-//! Helpers that build rules in the same form as in a rule file, and send requests to them.
+//! Helpers that build rules from the same fields as a rule file has, and check requests against
+//! those rules.
 
 use std::net::IpAddr;
 

@@ -1,4 +1,4 @@
-//! Tests the status and the headers with which the rules answer a check.
+//! Tests the status and the headers that the rate limit rules return for a request.
 
 use futures_util::FutureExt;
 use proptest::prelude::*;
@@ -12,7 +12,7 @@ proptest! {
     /// A single rule must give the same status and headers as `RateLimitLayer`, whether a request
     /// is allowed, denied, invalid, or missing its key.
     #[test]
-    fn a_rule_answers_like_the_middleware(
+    fn a_rule_gives_the_same_status_and_headers_as_rate_limit_layer(
         limit in select(&["2/h", "blocked", "unlimited"][..]),
         requests in prop::collection::vec((
             select(&["GET", "GET", "POST", "", "G T"][..]),

@@ -68,7 +68,7 @@ fn decode_q(text: &str) -> Option<Vec<u8>> {
 #[cfg(test)]
 mod tests {
     #[test]
-    fn valid_words_are_decoded_and_other_text_is_unchanged() {
+    fn valid_mime_encoded_words_are_decoded_and_other_text_is_unchanged() {
         for (header, expected) in [
             ("=?UTF-8?B?R3LDvMOfZQ==?=", "Grüße"),
             ("Re: =?utf-8?q?Gr=C3=BC=C3=9Fe_aus?= Köln", "Re: Grüße aus Köln"),

@@ -30,7 +30,8 @@ const UNSUPPORTED: [&str; 13] = [
     "call",
 ];
 
-/// The fields of the request body. Headers and query parameters fill in the rest.
+/// The fields of a message that are given in the request body. Missing fields are taken from
+/// headers and query parameters.
 #[derive(Default, Deserialize)]
 pub(super) struct Publication {
     topic: String,

@@ -84,8 +84,8 @@ pub(super) async fn stream(
     Ok((headers, Body::from_stream(lines.take_until(end))).into_response())
 }
 
-/// Parses a list of topics such as `ada,bob`, and returns their users if the account may read all
-/// of them.
+/// Parses a list of topics such as `ada,bob`, and returns the users that the topics belong to.
+/// Fails unless `account` may read every topic.
 pub(super) async fn readable_topics(
     app: &App,
     account: &Account,
@@ -125,11 +125,13 @@ fn parse_since(since: &str) -> Result<Since> {
     }
 }
 
-/// Returns the messages of a reader. A poll ends with the last one, or with an error. A stream
-/// waits for new messages, and retries transient errors.
+/// Returns the messages from `reader`, one page at a time. If `is_poll` is set, the stream ends
+/// after the last stored message, or with an error. Otherwise, it waits for new messages, and
+/// retries transient errors.
 fn pages(reader: Reader, is_poll: bool) -> impl Stream<Item = Result<Vec<Delivery>, DbError>> {
-    // The response body is read after the handler has returned, so carry the client along. Its
-    // database reads then still count against that client's share.
+    // The response body is produced after the handler has returned, when `Client::current` is no
+    // longer set. Save the client here, so that the body's queries still count against the client's
+    // share of the database.
     let client = Client::current();
 
     stream::try_unfold((reader, true), move |(reader, has_more)| {

@@ -66,7 +66,8 @@ impl Changes {
         Ok(self)
     }
 
-    /// Applies the changes to a link, and marks the link as belonging to the team.
+    /// Applies the changes to a link, and sets `by_team` to record that the link was created or
+    /// edited with the team's API key.
     fn apply(&self, link: Link) -> Link {
         let millis = |time: Option<Timestamp>| time.map(Timestamp::as_millisecond);
         Link {
@@ -147,9 +148,10 @@ fn parse_length(length: &Value) -> Result<u32> {
 
 /// Returns a link to the same target that already has all the requested options.
 ///
-/// This never returns an anonymous client's link, because `Changes::apply` sets `by_team`, so the
-/// comparison below fails for it. The team must not rely on such a link, which its creator may have
-/// set to expire. Once it is deleted, anybody can claim its code for another target.
+/// This never returns a link that an anonymous client created: `Changes::apply` sets `by_team`, so
+/// such a link fails the comparison below. The team must not rely on an anonymous link, because its
+/// creator may have set it to expire. Once that link is deleted, anybody can claim its code for
+/// another target.
 async fn find_equivalent(
     caller: &Caller,
     new: &Link,

@@ -19,7 +19,7 @@ pub(super) fn problem(status: StatusCode, name: &str, detail: &str) -> Problem {
     Problem { kind: format!("{TYPES}{name}"), ..Problem::new(status, "", detail) }
 }
 
-/// Creates the problem for an unknown `short-url`, `tag`, or `domain`.
+/// Creates a "not found" problem. `kind` is `short-url`, `tag`, or `domain`.
 pub(super) fn not_found(kind: &str) -> Problem {
     problem(StatusCode::NOT_FOUND, &format!("{kind}-not-found"), &format!("Unknown {kind}."))
 }

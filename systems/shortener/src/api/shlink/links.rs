@@ -41,8 +41,8 @@ impl FromRequestParts<Arc<App>> for CountedLink {
     }
 }
 
-/// Looks up a link in the database. This bypasses the cache, so that the team immediately sees its
-/// own changes on every node.
+/// Looks up a link in the database. This bypasses the cache, so that API users immediately see
+/// their own changes on every node.
 pub(super) async fn find(app: &App, name: &LinkName) -> Result<CountedLink> {
     db::search::find(&app.db, name).await?.ok_or_else(|| not_found("short-url"))
 }

@@ -16,7 +16,8 @@ use crate::api::validate::at_most;
 use crate::db::{Page, Scope};
 use crate::error::{Result, invalid};
 
-/// The maximum number of rows on a page. Shlink's web interface asks for this many visits.
+/// The maximum number of rows on a page. This is the page size with which Shlink's web interface
+/// requests visits.
 pub(super) const MAX_PAGE: i64 = 5_000;
 
 pub(super) struct Parameters(Vec<(String, String)>);
@@ -46,13 +47,14 @@ impl Parameters {
         parsed.map(Some).map_err(|error| invalid(format!("Invalid {name} `{value}`: {error}.")))
     }
 
-    /// Takes the filters that links and visits share.
+    /// Removes and returns the filters that apply to both links and visits: the domain and the date
+    /// range.
     pub(super) fn take_scope(&mut self, caller: &Caller) -> Result<Scope> {
         let domain = self.take::<String>("domain")?;
         Ok(Scope {
             since: self.take("startDate")?.map(Timestamp::as_millisecond),
-            // Add 999 ms, because clients send whole seconds, and expect `endDate` to include all
-            // of its second.
+            // Add 999 ms, because clients send whole seconds, and expect the range to include the
+            // whole second that `endDate` names.
             until: self.take("endDate")?.map(|end: Timestamp| end.as_millisecond() + 999),
             domain: domain.map(|name| caller.domain(&name)).transpose()?,
         })
@@ -72,7 +74,7 @@ impl Parameters {
     }
 }
 
-/// Describes one page of a list that has `total` rows.
+/// Builds the JSON response for one page of a list. `total` is the number of rows on all pages.
 pub(super) fn paginated(
     name: &str,
     rows: impl Iterator<Item = Value>,

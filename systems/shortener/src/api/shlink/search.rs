@@ -32,7 +32,8 @@ pub(super) async fn list(caller: Caller, mut parameters: Parameters) -> Answer {
     Ok(paginated("shortUrls", links.iter().map(|link| describe(&caller, link)), page, total))
 }
 
-/// Takes a list such as `tags[]`, and its `tagsMode`.
+/// Removes a list of tags such as `tags[]` and its mode (`tagsMode`) from `parameters`, and returns
+/// them.
 fn take_tags(parameters: &mut Parameters, name: &str) -> Result<Option<Tags>> {
     let tags = parameters.take_all(&format!("{name}[]"));
     let tags: BTreeSet<_> = tags.iter().map(|tag| validate::tag(tag)).collect::<Result<_>>()?;

@@ -74,7 +74,8 @@ pub(super) async fn delete_orphans(caller: Caller) -> Answer {
     Ok(Json(json!({ "deletedVisits": deleted })))
 }
 
-/// Selects the orphan visits of one type, or of all.
+/// Selects the orphan visits (visits that belong to no link) of the type `name`, or of all types if
+/// `name` is `None`.
 fn orphans_of_type(name: Option<&str>) -> Source {
     let orphans = Orphan::ALL.into_iter().filter(|it| name.is_none_or(|name| it.name() == name));
     Source::AnyOf(orphans.map(Orphan::id).collect())

@@ -1,5 +1,5 @@
-//! A client with two caching nodes. Each call removes a new key on one node, and waits until the
-//! key is gone on the other.
+//! A test client that consists of two nodes, each with its own cache. Each call removes a different
+//! key on one node, and waits until that key is gone on the other node.
 
 use std::sync::Arc;
 use std::time::Duration;

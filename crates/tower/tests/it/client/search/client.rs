@@ -1,4 +1,5 @@
-//! Sends a scene's calls through the layers and one of the HTTP client libraries.
+//! Sends the calls of a randomly generated test scenario (`Scene`) through the layers and one of
+//! the HTTP client libraries.
 
 use std::io;
 use std::net::SocketAddr;
@@ -156,7 +157,7 @@ impl Client {
         let service = service.map_request(|request: Request<_>| request.map(Body::new));
         let mut client = tonic::client::Grpc::with_origin(service, self.origin.parse()?);
 
-        // Strip the prefix from each message, because tonic adds it again.
+        // Strip the gRPC length prefix from each message, because tonic adds that prefix itself.
         let messages = stream::iter(call.upload.parts.clone()).then(async |(pause, message)| {
             sleep(pause).await;
             message.slice(grpc_message(&[]).len()..)
@@ -182,8 +183,9 @@ async fn read(response: Response<Body>) -> Result<Outcome, BoxError> {
     Ok(Outcome::Response { is_success, content, body: Some(body) })
 }
 
-/// Returns the call's body, as an in-memory body if the script allows it. That covers a separate
-/// code path, because the layer does not record in-memory bodies.
+/// Returns the call's request body, as in-memory bytes if `call.upload` can be represented that
+/// way. In-memory bodies test a separate code path, because the layer does not have to record them
+/// for retries.
 fn reqwest_body(call: &Call) -> reqwest::Body {
     let body = call.upload.clone().play();
     if body.size_hint().exact().is_some() && call.upload.announces_end && !call.upload.breaks {
@@ -193,7 +195,7 @@ fn reqwest_body(call: &Call) -> reqwest::Body {
     }
 }
 
-/// Returns a client of the scene's library, with its own connections.
+/// Returns a new HTTP client that uses `scene.library` and has its own connections.
 fn service(scene: &Arc<Scene>, origin: &str) -> HttpClient {
     let mut connector = HttpConnector::new();
     connector.set_nodelay(true);
@@ -224,7 +226,8 @@ fn reqwest(scene: &Arc<Scene>) -> reqwest::Client {
     builder.build().unwrap()
 }
 
-/// Returns a function that delays some connections, and makes some fail while the scene has faults.
+/// Returns a function that wraps connection attempts. It delays some attempts at random, and while
+/// `scene.has_faults()` is true, it also makes some fail.
 fn unreliable_connecting<F, T, E>(
     scene: &Arc<Scene>,
 ) -> impl Fn(F) -> BoxFuture<'static, Result<T, BoxError>> + Clone + use<F, T, E>

@@ -1,4 +1,4 @@
-//! The policy of a scene, and the options of its layer.
+//! Generates a random policy and random `PolicyLayer` options for a test scenario.
 
 use std::time::Duration;
 
@@ -66,7 +66,7 @@ impl std::fmt::Debug for Layers {
     }
 }
 
-/// Returns the options of a policy, and whether it hedges.
+/// Returns a policy builder with random options, and whether those options include hedging.
 fn policy_options(scene: &Scene, random: &mut Rng) -> (PolicyBuilder, bool) {
     let delay = Duration::from_millis(one_of(random, [1, 1, 10]));
     let retry = Retry::new(delay).max_attempts(random.u32(2..5)).budget(f64::INFINITY);

@@ -1,5 +1,6 @@
-//! A proxy that passes on the bytes of a connection. While the scene has faults, it may cut the
-//! connection after any byte, or shut an HTTP/2 connection down in the ways that real proxies do.
+//! A proxy that passes on the bytes of a connection. While the test's `Scene` is injecting faults,
+//! the proxy may cut the connection after any byte, or shut an HTTP/2 connection down in the ways
+//! that real proxies do.
 
 use std::io;
 use std::pin::pin;
@@ -96,8 +97,8 @@ pub(super) async fn relay(
                     last_stream = last_stream.max(stream);
                 }
                 pass_on(&chunk, cut(&chunk), &mut to_server).await?;
-                // Yield, so that the server can start a request before it sees a reset that follows
-                // right behind.
+                // Yield, so that the server can start handling a request even if the next frame
+                // resets it.
                 yield_now().await;
             }
             chunk = responses.next() => {

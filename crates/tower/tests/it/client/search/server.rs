@@ -83,8 +83,8 @@ async fn serve(socket: DuplexStream, scene: Arc<Scene>) {
     let mut random = scene.random();
     let mut builder = Builder::new(TokioExecutor::new());
 
-    // A low stream limit is a fault, too. Until the client has received the setting, it exceeds the
-    // limit, and the server refuses the extra requests.
+    // A low limit on concurrent streams is a fault, too. Until the client has received that
+    // setting, it opens too many streams, and the server refuses the extra requests.
     if scene.has_faults() {
         builder.http2().max_concurrent_streams(one_of(&mut random, [1, 2, 2, 4, 100]));
     }

@@ -2,8 +2,8 @@
 //! connections down.
 //!
 //! hyper can fail a request with its connection's `GOAWAY` error even though the request was sent.
-//! For that, another thread has to receive the frame between two of hyper's steps, which happens
-//! only about once in 100 shutdowns.
+//! This only happens if another thread receives the `GOAWAY` frame at just the wrong moment, about
+//! once in 100 shutdowns.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;

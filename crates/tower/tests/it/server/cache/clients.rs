@@ -15,7 +15,7 @@ const SECOND: Duration = Duration::from_secs(1);
 const URL: &str = "http://api.example/";
 
 #[tokio::test(start_paused = true)]
-async fn a_request_that_fails_hangs_or_panics_harms_no_other() {
+async fn a_request_that_fails_hangs_or_panics_does_not_delay_or_fail_others_for_the_same_url() {
     for headers in ["cache-control: max-age=60", "cache-control: private"] {
         for fault in ["error", "status", "hang", "panic"] {
             let origin = Origin::new(move |_, number| async move {
@@ -69,7 +69,7 @@ async fn a_slow_download_does_not_replace_a_newer_response() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn stalled_downloads_keep_only_large_responses_from_being_stored() {
+async fn stalled_downloads_prevent_caching_of_large_responses_but_not_of_small_ones() {
     let origin = Origin::new(|request, _| async move {
         let length = if request.uri().path() == "/" { 500_000 } else { 60_000 };
         Ok(reply(200, "cache-control: max-age=60", Body::from(vec![b'x'; length])))
@@ -121,7 +121,7 @@ async fn request_cache_directives_are_ignored_and_not_forwarded() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn forged_proxy_headers_affect_only_their_senders_response() {
+async fn a_response_to_forged_proxy_headers_is_not_served_to_requests_without_those_headers() {
     let origin = Origin::new(|_, number| async move {
         Ok(reply(200, "cache-control: max-age=60", number.to_string()))
     });
@@ -149,7 +149,7 @@ async fn forged_proxy_headers_affect_only_their_senders_response() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_response_to_forged_proxy_headers_does_not_hide_other_variants() {
+async fn a_response_to_forged_proxy_headers_does_not_hide_the_normal_cached_response() {
     let origin = Origin::new(|request, number| async move {
         Ok(if request.headers().contains_key("x-forwarded-proto") {
             reply(301, "cache-control: max-age=60 | location: https://api.example/", "")
@@ -164,7 +164,7 @@ async fn a_response_to_forged_proxy_headers_does_not_hide_other_variants() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_slow_download_does_not_hide_newer_variants() {
+async fn a_slow_download_does_not_hide_a_newer_cached_response_with_a_vary_header() {
     let origin = Origin::new(|_, number| async move {
         let vary = if number == 1 { "" } else { "vary: accept" };
         Ok(reply(200, &format!("cache-control: max-age=60 | {vary}"), number.to_string()))

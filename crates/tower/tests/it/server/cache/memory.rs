@@ -93,7 +93,7 @@ fn fill(load: &Load) -> f64 {
 }
 
 #[test]
-fn memory_stays_below_the_capacity() {
+fn a_full_response_cache_uses_70_to_100_percent_of_its_memory_capacity() {
     let used = LOADS.map(|load| (load.name, fill(&load)));
     // Check a lower bound, too. A cache that used much less than its capacity would store fewer
     // responses than it could.

@@ -94,8 +94,7 @@ async fn get(from: SocketAddr, path: &str, headers: &str) -> FullResponse {
     read(forward(from, request).await.map(Into::into)).await
 }
 
-/// Returns a server that answers each request with the number of requests that it has had for that
-/// path.
+/// Returns a server that answers each request with the number of requests so far for the same path.
 fn origin() -> Router {
     let seen = Arc::new(Mutex::new(Vec::new()));
     Router::new().fallback(move |request: Request| async move {
@@ -141,10 +140,10 @@ async fn check_chain(front: &str, behind: &str) {
         assert_eq!(get(front.address, path, "").await.body, body, "{path}");
     }
 
-    // Check that the caches do not add up their lifetimes. The response spends three of its four
-    // seconds in the cache behind ours. Varnish reports that in `Age`, and nginx only through the
-    // old `Date`. nginx also ignores `Age`, so we read through the front cache only if that is
-    // Varnish.
+    // Check that the caches do not add up their lifetimes. The response is fresh for four seconds,
+    // and spends three of them in the cache behind ours. Varnish reports that time in `Age`, while
+    // nginx only passes on the old `Date`. As a front cache, nginx would ignore our `Age`, so read
+    // through the front cache only if it is Varnish.
     let reader = if behind == "nginx" { front.address } else { ours };
     assert_eq!(get(back.address, "/short", "").await.body, "1");
     let created = Instant::now();

@@ -99,7 +99,7 @@ async fn time_to_recover(layer: CacheLayer, scene: Scene) -> Duration {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_service_recovers_within_15_seconds() {
+async fn the_service_recovers_within_15_seconds_after_a_database_pause() {
     for scene in [SHORT_PAUSE, LONG_PAUSE] {
         for scene in [
             scene,
@@ -113,9 +113,10 @@ async fn the_service_recovers_within_15_seconds() {
     }
 }
 
-/// A control for the test above, which could otherwise pass merely because its scenes are harmless.
+/// A control for the test above. It shows that the pauses really overload the service, so that test
+/// does not pass merely because they are harmless.
 #[tokio::test(start_paused = true)]
-async fn the_service_does_not_recover_without_collapsing() {
+async fn without_request_collapsing_the_service_does_not_recover_from_a_database_pause() {
     for scene in [SHORT_PAUSE, LONG_PAUSE] {
         let time = time_to_recover(CacheLayer::new(1 << 20).max_wait(Duration::ZERO), scene).await;
         assert!(time > 19 * SECOND, "{time:?} for {scene:?}");

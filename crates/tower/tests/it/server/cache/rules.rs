@@ -131,8 +131,8 @@ async fn the_cache_follows_the_rules_of_http() {
 
         let first = origin.get("accept: a").await;
         advance(Duration::from_secs(seconds)).await;
-        // Unless the case sets its own `Accept`, repeat the first request's. Otherwise, the second
-        // request would ask for a different variant.
+        // Unless the test case sets its own `Accept` header, send `accept: a` as the first request
+        // did. Otherwise, the second request would ask for a different variant.
         let request = if request.contains("accept:") {
             request.to_owned()
         } else {

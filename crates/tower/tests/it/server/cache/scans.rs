@@ -25,7 +25,8 @@ async fn a_scan_of_large_responses_evicts_few_popular_ones() {
     let bytes = Bytes::from(vec![b'x'; CAPACITY / 25]);
 
     // Including their headers, the popular responses fill about half of the capacity or more. The
-    // first case allows more misses, because fewer responses spread less evenly over the shards.
+    // first case allows more misses, because 500 large responses spread less evenly over the
+    // cache's shards than 3,000 small ones.
     for (popular, size, allowed) in [(500, 16_000, 240), (3000, 2000, 120)] {
         let bytes = bytes.clone();
         let origin = Origin::with_layer(CacheLayer::new(CAPACITY as u64), move |request, _| {

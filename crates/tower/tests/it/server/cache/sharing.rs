@@ -1,4 +1,4 @@
-//! Which requests get the same response.
+//! Checks which requests share a cached response.
 
 use std::time::Duration;
 
@@ -39,7 +39,7 @@ async fn a_cached_redirect_to_https_is_not_served_for_https() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn stored_responses_do_not_wait_for_a_busy_service() {
+async fn cache_hits_do_not_wait_for_a_busy_inner_service() {
     use tower::{Layer, ServiceExt, limit::ConcurrencyLimitLayer, service_fn};
 
     let service = service_fn(|request: http::Request<axum::body::Body>| async move {

@@ -197,7 +197,7 @@ async fn a_slow_fetch_continues_while_later_requests_get_the_stale_response() {
     advance(60 * SECOND).await;
 
     // The first request waits for the soft timeout of 1 s. The next 20 get the stale response at
-    // once, and start only one more fetch between them.
+    // once, and together they start only one more fetch.
     let began = Instant::now();
     assert_eq!(origin.get("").await.body, "1");
     let answers = join_all((0..20).map(|_| origin.get(""))).await;
@@ -210,7 +210,7 @@ async fn a_slow_fetch_continues_while_later_requests_get_the_stale_response() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_response_that_is_invalidated_during_a_hang_is_not_served() {
+async fn a_stale_response_is_not_served_if_invalidated_while_the_service_hangs() {
     let layer = layer().stale_if_error(600 * SECOND);
     let origin = slows_down(layer, "cache-control: max-age=60", 3 * SECOND);
     origin.get("").await;
@@ -263,7 +263,7 @@ async fn the_statistics_count_each_request_once() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_deleted_page_does_not_return_in_an_outage() {
+async fn a_cached_response_is_not_served_in_an_outage_after_a_404_replaced_it() {
     let origin = Origin::new(|_, number| async move {
         let headers =
             if number == 1 { "cache-control: max-age=60, stale-if-error=600" } else { "" };
@@ -276,7 +276,7 @@ async fn a_deleted_page_does_not_return_in_an_outage() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn default_timeouts_do_not_cut_a_long_soft_timeout_short() {
+async fn default_timeouts_do_not_cancel_a_fetch_before_a_long_soft_timeout() {
     for grace in [Duration::ZERO, 600 * SECOND] {
         let layer = layer().soft_timeout(120 * SECOND).stale_while_revalidate(grace);
         let origin = Origin::with_layer(layer, |_, number| async move {

@@ -94,7 +94,7 @@ async fn expired_responses_are_revalidated() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_changed_response_replaces_the_old_one() {
+async fn revalidation_replaces_the_cached_response_if_the_content_has_changed() {
     let origin = Origin::new(|_, number| async move {
         let headers = format!("cache-control: max-age=60 | etag: \"{number}\"");
         Ok(reply(200, &headers, number.to_string()))
@@ -109,7 +109,7 @@ async fn a_changed_response_replaces_the_old_one() {
 
 /// The client already has the new version, while the cache still has the old one.
 #[tokio::test(start_paused = true)]
-async fn the_conditions_of_clients_are_not_mixed_with_those_of_the_cache() {
+async fn revalidation_sends_the_cached_etag_instead_of_the_clients_etag() {
     let origin = Origin::new(|request, number| async move {
         let condition = request.headers().get("if-none-match");
         let tag = if number == 1 { "\"old\"" } else { "\"new\"" };
@@ -127,7 +127,7 @@ async fn the_conditions_of_clients_are_not_mixed_with_those_of_the_cache() {
 /// Browsers revalidate a `no-cache` page on each visit, so their conditional requests must reach
 /// the service.
 #[tokio::test(start_paused = true)]
-async fn the_service_validates_responses_that_are_not_stored() {
+async fn conditional_requests_reach_the_service_if_the_cache_does_not_store_the_response() {
     let origin = Origin::new(|request, _| async move {
         let is_known = request.headers().contains_key("if-none-match");
         let status = if is_known { 304 } else { 200 };
@@ -138,7 +138,7 @@ async fn the_service_validates_responses_that_are_not_stored() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn conditional_requests_do_not_keep_a_response_from_being_shared() {
+async fn conditional_requests_do_not_prevent_a_response_from_being_cached() {
     let origin = Origin::new(|request, number| async move {
         let is_known = request.headers().contains_key("if-none-match");
         let public = "cache-control: max-age=60 | etag: \"a\"";
@@ -159,7 +159,8 @@ async fn conditional_requests_do_not_keep_a_response_from_being_shared() {
 async fn the_age_header_grows_until_the_response_expires() {
     let origin =
         Origin::new(|_, _| async { Ok(reply(200, "cache-control: max-age=60 | age: 7", "")) });
-    // The first response comes from the service, with the age that an earlier cache added.
+    // The first response comes from the service. Its `Age` of 7 seconds is as if the response had
+    // already passed through another cache.
     assert_eq!(origin.get("").await.header("age"), "7");
     advance(Duration::from_secs(3)).await;
     assert_eq!(origin.get("").await.header("age"), "10");

@@ -9,7 +9,7 @@ use voussoir_tower::CacheLayer;
 use super::origin::{Origin, reply};
 
 #[tokio::test(start_paused = true)]
-async fn each_variant_is_loaded_once() {
+async fn each_vary_variant_of_a_url_is_loaded_once() {
     let origin = Origin::new(|request, _| async move {
         sleep(Duration::from_secs(1)).await;
         let language = request.headers().get("accept-language");
@@ -38,7 +38,7 @@ async fn each_variant_is_loaded_once() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn all_lines_of_a_header_select_the_variant() {
+async fn all_values_of_a_repeated_request_header_are_used_to_select_the_cached_variant() {
     let origin = Origin::new(|request, _| async move {
         let lines = request.headers().get_all("accept").iter().count();
         Ok(reply(200, "cache-control: max-age=60 | vary: accept", lines.to_string()))
@@ -67,7 +67,7 @@ async fn responses_with_different_vary_headers_are_not_mixed_up() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn variants_count_toward_the_capacity() {
+async fn vary_variants_count_toward_the_cache_capacity() {
     let layer = CacheLayer::new(1 << 20);
     let origin = Origin::with_layer(layer, |_, _| async {
         Ok(reply(200, "cache-control: max-age=60 | vary: x-id", "x".repeat(1000)))

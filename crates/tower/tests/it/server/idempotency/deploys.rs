@@ -1,4 +1,5 @@
-//! Deploys, during which processes shut down, and a retry can reach another version of the service.
+//! Tests idempotency during deploys, when processes shut down and a retry can reach another version
+//! of the service.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering::SeqCst};
@@ -73,13 +74,13 @@ async fn most_charges(stages: &[&[Version]]) -> u32 {
 }
 
 #[tokio::test(start_paused = true)]
-async fn adopting_idempotent_handler_charges_once_only_with_two_deploys() {
+async fn enabling_the_idempotent_handler_option_needs_two_deploys_to_avoid_double_charges() {
     assert_eq!(most_charges(&[&[IgnoresKey, StoresKey], &[StoresKey, SetsOption]]).await, 1);
     assert_eq!(most_charges(&[&[IgnoresKey, SetsOption]]).await, 2);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_rollback_charges_once_only_if_it_waits_for_as_long_as_clients_retry() {
+async fn a_rollback_must_wait_between_deploys_until_retries_end_to_avoid_double_charges() {
     let remove_option = &[SetsOption, StoresKey];
     let wait = &[StoresKey];
     let restore_handler = &[StoresKey, IgnoresKey];
@@ -89,13 +90,13 @@ async fn a_rollback_charges_once_only_if_it_waits_for_as_long_as_clients_retry()
 }
 
 #[test]
-fn an_abandoned_request_finishes_only_if_the_shutdown_waits_for_it() {
+fn an_abandoned_request_finishes_only_if_the_shutdown_waits_for_running_handlers() {
     for (waits, retry) in [(true, "200 run 1"), (false, "409 unknown")] {
         let layer = layer();
         let app = app(layer.clone());
 
-        // This block has its own runtime, whose end simulates the shutdown. The table outlives it,
-        // as a shared store would.
+        // This block has its own runtime, and dropping that runtime simulates the shutdown. The
+        // idempotency table outlives the runtime, as a shared store would.
         run(async {
             timeout(SECOND / 2, send(&app, from("ada", "k"))).await.unwrap_err();
 

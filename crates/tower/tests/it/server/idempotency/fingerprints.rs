@@ -114,7 +114,7 @@ fn multipart(fields: &Fields, random: &mut Random) -> (String, String) {
 
 proptest! {
     #[test]
-    fn json_counts_as_a_retry_only_if_its_value_is_equal(
+    fn a_json_body_counts_as_a_retry_only_if_it_parses_to_the_same_value(
         first in json(),
         other in json(),
         seed: u64,
@@ -129,7 +129,7 @@ proptest! {
     }
 
     #[test]
-    fn a_form_counts_as_a_retry_only_if_its_fields_are_equal(
+    fn a_form_submission_counts_as_a_retry_only_if_it_has_the_same_fields(
         first in fields(),
         other in fields(),
         seed: u64,

@@ -1,5 +1,5 @@
-//! Checks the documented order of the layers, and what goes wrong with a retry in a different
-//! order.
+//! Checks the documented order of the idempotency layer and other layers. Each test also shows what
+//! goes wrong for a retried request if the setup is different.
 
 use std::future::ready;
 use std::sync::Arc;
@@ -40,13 +40,13 @@ async fn statuses(app: Router) -> [u16; 2] {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_response_is_replayed_only_with_the_compression_in_front() {
+async fn a_response_is_replayed_only_if_compression_is_outside_the_idempotency_layer() {
     assert_eq!(statuses(handler().layer(layer()).layer(CompressionLayer::new())).await, [200, 200]);
     assert_eq!(statuses(handler().layer(CompressionLayer::new()).layer(layer())).await, [200, 409]);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_slow_handler_finishes_only_with_the_timeout_in_front() {
+async fn a_slow_handler_finishes_only_if_the_timeout_is_outside_the_idempotency_layer() {
     let timeout = || TimeoutLayer::new(SECOND / 2);
 
     assert_eq!(statuses(handler().layer(layer()).layer(timeout())).await, [504, 200]);
@@ -54,7 +54,7 @@ async fn a_slow_handler_finishes_only_with_the_timeout_in_front() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_shed_request_can_be_retried_only_with_third_party_shedding_in_front() {
+async fn a_shed_request_can_be_retried_only_if_third_party_load_shedding_is_the_outer_layer() {
     let shed_once = || {
         let is_overloaded = Arc::new(AtomicBool::new(true));
         map_request(move |request: Request| {

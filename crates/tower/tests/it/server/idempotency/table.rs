@@ -24,7 +24,7 @@ fn wait_of(claim: &Claim) -> Option<Duration> {
 
 proptest! {
     #[test]
-    fn a_new_key_fits_exactly_after_the_wait(
+    fn a_full_table_accepts_a_new_key_exactly_after_the_reported_wait(
         capacity in 2600..20_000_u64,
         per_client in 2600..10_000_u64,
         retention in 10..1000_u32,
@@ -56,7 +56,7 @@ proptest! {
 }
 
 #[test]
-fn no_wait_helps_if_the_largest_response_exceeds_the_table() {
+fn a_claim_gets_no_retry_time_if_the_largest_response_could_never_fit() {
     let small_share = IdempotencyTable::new(1 << 20, 1000);
     assert!(matches!(claim(&small_share, 0, 0), Claim::ShareFull(None)));
 

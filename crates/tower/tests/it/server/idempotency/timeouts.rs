@@ -1,4 +1,4 @@
-//! Checks that one key causes exactly one charge, no matter which timeout expires.
+//! Checks that one idempotency key causes exactly one payment, no matter which timeout expires.
 
 use std::convert::Infallible;
 use std::future::pending;
@@ -141,7 +141,7 @@ async fn play(scene: Scene) {
 
 proptest! {
     #[test]
-    fn one_key_causes_one_charge_whatever_times_out(scene in scene()) {
+    fn one_idempotency_key_causes_one_charge_whichever_timeout_expires(scene in scene()) {
         run(play(scene));
     }
 }

@@ -105,7 +105,7 @@ fn attacker(visitor: &RawRequest, random: &mut Rng) -> RawRequest {
 }
 
 #[tokio::test]
-async fn no_attacker_can_poison_the_response_that_a_visitor_gets() {
+async fn randomly_generated_attacker_requests_do_not_poison_the_response_cache() {
     let mut control_server = JoinSet::new();
     let without_cache = serve(None, &mut control_server).await;
 
@@ -115,9 +115,9 @@ async fn no_attacker_can_poison_the_response_that_a_visitor_gets() {
         let mut server = JoinSet::new();
         let with_cache = serve(Some(&cache), &mut server).await;
 
-        // Send the attackers' requests first, so that the cache stores their responses. Compare
-        // their responses, too, because an attacker who gets someone else's response reveals the
-        // same bug.
+        // Send the attackers' requests first, so that the cache stores their responses. Check the
+        // attackers' responses as well as the visitor's, because any client that gets someone
+        // else's response reveals the same bug.
         let visitor = visitor(&mut random);
         let mut requests: Vec<_> =
             (0..ATTACKERS).map(|_| attacker(&visitor, &mut random)).collect();

@@ -59,8 +59,8 @@ impl RawRequest {
         }
     }
 
-    /// Returns a request that differs from this one in up to three ways. It makes so few changes
-    /// because only a request that resembles an honest one can mislead a layer.
+    /// Returns a request that differs from this one in up to three ways. We make few changes,
+    /// because a layer can only confuse two requests that look alike.
     pub(super) fn disguised(&self, random: &mut Rng) -> Self {
         let mut request = self.clone();
         for _ in 0..random.u8(1..=3) {
@@ -77,7 +77,8 @@ impl RawRequest {
         self.authority.as_ref().or(self.hosts.first()).cloned().unwrap_or_default()
     }
 
-    /// Changes where the host appears, or the scheme or the version.
+    /// Makes a random change to the scheme, the HTTP version, or where the host is sent (in the
+    /// authority or in `Host` headers).
     fn change_form(&mut self, random: &mut Rng) {
         let host = self.host();
         match random.u8(..8) {
@@ -92,8 +93,8 @@ impl RawRequest {
             }
             6 => self.version = one_of(random, [Version::Http10, Version::Http11, Version::Http2]),
             _ => {
-                // Repeat the path as the userinfo, as in `http://a@host/a`, so that it also appears
-                // earlier in the target.
+                // Use the path as the userinfo, as in `http://a@host/a`, so that the path's text
+                // appears twice in the request target.
                 self.path = percent_encode_one(&self.path, random);
                 let user = self.path.trim_start_matches('/');
                 self.authority = Some(format!("{user}@{host}"));

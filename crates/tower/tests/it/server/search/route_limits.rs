@@ -63,7 +63,8 @@ fn is_limited(path: &str) -> bool {
 }
 
 /// Returns the layer for all requests, and the layer for each limited route. The limit is per
-/// account, so that each seed can start with a fresh one.
+/// `x-account` header, so that each random test case can use a new account whose limit is still
+/// unused.
 fn layers(setup: Setup) -> (RateLimitLayer, RateLimitLayer) {
     let limiter = RateLimiter::new(TokenBucket::per_day(LIMIT));
     let layer = RateLimitLayer::by_key(limiter, |request| {
@@ -159,8 +160,9 @@ async fn search(
                 let body = request.send(*server).await;
                 assert_eq!(runs.take(), 0, "seed {seed}, {setup:?}: {request:?}");
 
-                // Requests for the open route must get through. Long ones are exempt, because the
-                // layer may refuse a target that decoding makes too long for a URI.
+                // Requests for the unlimited route must get through. Long requests are exempt,
+                // because the layer may refuse a request if decoding makes its target too long for
+                // a URI.
                 if is_open && !request.is_long() {
                     assert_eq!(body, OPEN_BODY, "seed {seed}, {setup:?}: {request:?}");
                 }
