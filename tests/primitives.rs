@@ -1,4 +1,4 @@
-//! Smoke tests that use each crate through the `voussoir` umbrella crate, as its documentation
+//! Smoke tests that use each primitive through the `voussoir` umbrella crate, as its documentation
 //! shows.
 
 use std::time::Duration;

@@ -101,8 +101,8 @@ impl Trace {
     /// Returns the highest hit ratio, in percent, that any cache with this capacity could reach.
     ///
     /// Source: Belady, "A study of replacement algorithms for a virtual-storage computer", 1966.
-    /// The simulated cache knows all future requests, and may refuse to keep a key. Complexity: O(n
-    /// log n).
+    /// The simulated cache knows all future requests, and may refuse to keep a key. The complexity
+    /// is O(n log n).
     pub fn best_hit_ratio(&self, capacity: u64) -> f64 {
         let never = self.keys.len();
         let mut next = vec![never; never];

@@ -1,6 +1,6 @@
 //! Benchmarks that compare voussoir with similar crates.
 //!
-//! * [`area`]: the cases, with one file for each crate
+//! * [`area`]: the cases, with one module for each area
 //! * [`bars`]: the goals
 //! * [`completion`]: test strings and competing crates, for the `trie` cases and the `complete`
 //!   program
@@ -9,7 +9,7 @@
 //! * [`inputs`]: keys and the order in which they are requested
 //! * [`svg`]: draws charts
 //!
-//! The `scoreboard` program prints a table. The criterion benches run the same cases.
+//! The `scoreboard` program prints a table. The criterion benches run the same timed cases.
 #![forbid(unsafe_code)]
 
 extern crate alloc;

@@ -1,4 +1,4 @@
-//! Runs the basic example of each building block, or only those that you name.
+//! Runs the basic examples of seven building blocks, or only those that you name.
 //!
 //! ```text
 //! cargo run

@@ -1,7 +1,7 @@
 #![no_main]
 
-//! A configuration from untrusted JSON never causes a panic, and survives a round trip through
-//! JSON.
+//! A policy configuration from untrusted JSON never causes a panic, and survives a round trip
+//! through JSON.
 
 use std::time::Duration;
 

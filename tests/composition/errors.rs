@@ -1,5 +1,5 @@
-//! Checks for every public error type that printing its whole chain of sources shows each cause
-//! exactly once.
+//! Checks for every public error type that printing its whole chain of sources does not show a
+//! cause twice.
 
 use std::any::type_name;
 use std::collections::BTreeSet;
@@ -89,7 +89,7 @@ impl Checked {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_chain_of_each_public_error_names_each_cause_once() {
+async fn the_source_chain_of_each_public_error_repeats_no_cause() {
     let mut checked = Checked::default();
 
     check_policies(&mut checked);

@@ -29,7 +29,7 @@ fn with_versions_no_read_is_stale_even_if_writes_overlap_or_are_reordered() {
 }
 
 #[test]
-fn each_deviation_from_the_guide_can_cause_a_stale_read() {
+fn deviating_from_the_guide_can_cause_a_stale_read() {
     for mistake in [
         Mistake::SkipsStep(1),
         Mistake::SkipsStep(2),

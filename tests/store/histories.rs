@@ -1,6 +1,6 @@
 //! Checks that the store keeps its guarantees in random histories of operations. It also checks
-//! that each rule of the protocol is needed: a store with a deliberate `Mistake` must violate a
-//! guarantee.
+//! that the protocol's rules are needed: with each `Mistake` that is tested here, the store must
+//! violate a guarantee.
 
 use voussoir::hashring::RingLayout;
 
@@ -29,7 +29,7 @@ fn reads_are_correct_with_ketama() {
 }
 
 #[test]
-fn each_mistake_in_the_migration_steps_makes_a_read_miss_a_write() {
+fn mistakes_in_the_migration_steps_can_make_a_read_miss_a_write() {
     for mistake in [
         Mistake::Skips(Step::UseBothRings),
         Mistake::Skips(Step::Copy),
@@ -57,7 +57,7 @@ fn reads_miss_writes_if_a_client_keeps_its_old_replica_plan_after_a_rejection() 
 }
 
 #[test]
-fn each_mistake_in_recovering_from_a_failure_makes_a_read_miss_a_write() {
+fn mistakes_in_recovering_from_a_failure_can_make_a_read_miss_a_write() {
     for mistake in [
         Mistake::RemovesALostNodeAtOnce,
         Mistake::ReplacesALostNodeFromOneSource,

@@ -1,4 +1,4 @@
-//! Scripted scenarios that each test one rule from the documentation. A scenario runs once with a
+//! Scripted scenarios that each test one rule from the documentation. Most of them run once with a
 //! store that follows the rule, and once with a store that breaks it.
 
 mod anti_entropy;

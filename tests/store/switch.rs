@@ -223,7 +223,7 @@ impl Switch {
     }
 
     /// Deletes ranges on one node for `Step::Clear` or `Step::Release`. The node then gets a new
-    /// `Actor`, because it has lost data that it wrote under the old one.
+    /// `Actor`, because it may have lost data that it wrote under the old one.
     fn delete(
         &self,
         store: &mut Store<impl Entry>,

@@ -1,9 +1,9 @@
 //! Random test runs (histories), in which clients read and write while the cluster keeps switching
 //! to new hash rings.
 //!
-//! Nodes join, leave, and get new weights and zones. They go down, restart, and lose their disks at
-//! any time. Switches are canceled and repeated. Requests are slow or get lost, hints arrive late,
-//! and each read hears from the stalest replicas first.
+//! Nodes join, leave, and get new weights and zones. They go down, restart, and lose their disks.
+//! Switches are canceled and repeated. Requests are slow or get lost, hints arrive late, and each
+//! read hears from the stalest replicas first.
 
 use std::collections::BTreeMap;
 
@@ -189,7 +189,7 @@ impl<'a> History<'a> {
     }
 
     /// Advances the switch to a new ring: makes one node take the current step, or begins the next
-    /// step. If no switch is in progress, begins one.
+    /// step. If no switch is in progress, begins one. If the switch cannot finish, cancels it.
     fn advance_switch(&mut self) {
         let Some(switch) = &self.switch else { return self.begin_switch() };
         if switch.can_cancel() && switch.must_cancel(&self.store) {

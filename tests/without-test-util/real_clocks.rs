@@ -1,4 +1,4 @@
-//! Runs the real-clock tests without tokio's `test-util` feature. All other tests are built with
+//! Runs the real-clock tests without tokio's `test-util` feature. Most other tests are built with
 //! that feature, and in such builds, `Clock::system` never reads the operating system's coarse
 //! clock.
 

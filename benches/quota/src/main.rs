@@ -1,7 +1,7 @@
 //! Sends a batch of calls to an nginx server whose rate limit the clients do not know, and prints
 //! the comparison table for `docs/COMPARE.md`.
 //!
-//! Each competing crate runs with the options that its documentation shows, and with as many
+//! Each competing crate runs both with the options that its documentation shows, and with as many
 //! attempts as `Policy::batch` makes.
 
 mod nginx;

@@ -1,7 +1,9 @@
 //! Caches of 100,000 entries, compared with `quick_cache`, `moka`, `TinyUFO`, and `foyer-memory`.
 //!
-//! Keys and values are 64-bit numbers. The popularity of the keys follows Zipf's law with exponent
-//! 0.99. Each crate uses its default hasher. The rows "small cache" have 10,000 entries.
+//! Keys and values are 64-bit numbers. In the rows that repeat keys, their popularity follows
+//! Zipf's law with exponent 0.99. Each crate uses its default hasher. The rows "small cache" have
+//! 10,000 entries, and the rows that measure memory or replay recorded traces also have their own
+//! sizes.
 
 use alloc::sync::Arc;
 use core::cell::Cell;

@@ -1,6 +1,6 @@
-//! Benchmarks of complete tasks, such as a call with retries and a circuit breaker. Each compares
-//! voussoir with the best combination of other crates. All crates use their default clocks and
-//! hashers.
+//! Benchmarks of complete tasks, such as a call with retries and a circuit breaker. They compare
+//! voussoir with the best combination of other crates, and the gateway with other proxies. All
+//! crates use their default clocks and hashers.
 
 pub(super) mod calls;
 mod lookup;

@@ -1,7 +1,7 @@
 //! Middleware, compared with that of `tower`, `tower_governor`, and `tower-resilience`.
 //!
-//! Each layer wraps a service that responds immediately. The measured times include that service,
-//! so most benchmarks use the service alone as their lower bound (the floor).
+//! The layers wrap a service that does almost no work. The measured times include that service, so
+//! several benchmarks show the service without a layer as their lower bound (the floor).
 
 mod bulkhead;
 mod policy;

@@ -20,8 +20,8 @@ struct Options {
     /// Run only the cases whose name contains this text
     #[arg(long, value_name = "TEXT", default_value = "")]
     case: String,
-    /// Run a few short rounds to check that everything works, skipping the cases that need servers
-    /// or the largest tables
+    /// Run a few short rounds to check that everything works, skipping HTTP servers, instruction
+    /// counts, and the largest tables
     #[arg(long)]
     quick: bool,
     /// Like --quick, but also with tiny tables, whose figures mean nothing

@@ -19,7 +19,7 @@ const ROUNDS: usize = 7;
 /// The time limit for measuring all queries with one implementation.
 const MAX_TIME: Duration = Duration::from_secs(2);
 
-/// Runs all `queries` several times and takes the median time of each.
+/// Runs `queries` several times and takes the median time of each. Stops early after two seconds.
 pub fn measure<T>(queries: &[String], query: impl Fn(&str) -> T) -> Latency {
     let start = Instant::now();
     let mut times: Vec<Vec<f64>> = vec![Vec::new(); queries.len()];

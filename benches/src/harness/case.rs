@@ -1,7 +1,7 @@
 //! A case is one task that our implementation and each peer perform.
 //!
 //! A contestant contains its own loop, compiled for its operation, so that the harness makes one
-//! dynamic call for thousands of operations. The scoreboard and the criterion benches run the same
+//! dynamic call for many operations. The scoreboard and the criterion benches run the same timed
 //! cases.
 
 use alloc::rc::Rc;

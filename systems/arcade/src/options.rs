@@ -36,7 +36,7 @@ impl Options {
         self.data.join("arcade")
     }
 
-    /// Returns the options that `--set` gives to a system, as `OPTION=VALUE`.
+    /// Returns the options that `--set` gives to a system, as `OPTION=VALUE` or `OPTION`.
     pub(crate) fn of(&self, system: &str) -> Vec<String> {
         self.set.iter().filter(|(name, _)| *name == system).map(|(_, it)| it.clone()).collect()
     }

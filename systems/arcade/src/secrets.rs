@@ -13,9 +13,9 @@ use tempfile::NamedTempFile;
 use crate::catalog::{CALLS, CATALOG, PAGE, WITH_ACCOUNTS};
 
 pub(crate) struct Secrets {
-    /// The password of the accounts `ada` and `bob` in all systems.
+    /// The password of the accounts `ada` and `bob` in the systems that have accounts.
     pub(crate) password: String,
-    /// The API key for the systems that have no accounts.
+    /// The API key for `shortener` and `suggest`, which have no accounts.
     pub(crate) api_key: String,
     /// The token that authorizes the buttons on the arcade's web page, and access to the gateway's
     /// console.

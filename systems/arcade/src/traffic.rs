@@ -45,7 +45,7 @@ impl Traffic {
         Ok(Self(rounds))
     }
 
-    /// Triggers one round of demo traffic, in which each system gets a few requests.
+    /// Triggers one round of demo traffic, in which each system gets one to ten requests.
     pub(crate) fn send(&self) {
         self.0.send_replace(());
     }

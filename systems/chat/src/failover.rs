@@ -50,8 +50,8 @@ pub(crate) struct Failover {
     db: Db,
     lineage: watch::Sender<Lineage>,
     witnesses: Mutex<BTreeSet<Witness>>,
-    /// The last messages that this node has committed, in commit order. They are not pruned from
-    /// `witnesses`, even if the clock has jumped back and their timestamps look old.
+    /// The last messages that this node has committed, in commit order. A check does not prune them
+    /// from `witnesses`, even if the clock has jumped back and their timestamps look old.
     written: Mutex<VecDeque<Witness>>,
     has_loss: AtomicBool,
     changes: Counter,

@@ -6,7 +6,8 @@
 //!
 //! Snapshots are only ever updated from the database. A hint just says which conversation to check,
 //! and it may never arrive, because Redis can lose it, or a node can crash between its commit and
-//! its hint. So each node also compares all of its snapshots with the database every second.
+//! its hint. So every second, each node also compares the snapshots that are in use with the
+//! database.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;

@@ -24,7 +24,7 @@
 //!    new epoch, which tells clients to reload their history.
 //! 10. `rate_limit`: each kind of work has a limit. A client that exceeds a limit is rejected in a
 //!     way that does not cause even more work, as reconnecting and resubscribing would.
-//! 11. `attachments`: uploads count against a quota until their owner deletes them.
+//! 11. `attachments`: uploads count against a quota until they are deleted.
 //!
 //! `api` has the HTTP routes and the protocol of the WebSocket, and `db` has all SQL. To follow a
 //! command, start in `api/socket/session.rs`.

@@ -21,7 +21,8 @@ pub(crate) struct Message {
 db::from_row!(Message { seq, sender, data, at });
 
 impl Message {
-    /// Returns the start of the text, for a list of conversations or a push message.
+    /// Returns the start of the text, for a list of conversations or a push message. A message
+    /// without text gets a placeholder.
     pub(crate) fn preview(&self) -> String {
         let text = self.data.0["text"].as_str().filter(|text| !text.is_empty());
         text.unwrap_or("Sent an attachment.").chars().take(PREVIEW_CHARACTERS).collect()

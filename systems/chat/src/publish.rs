@@ -128,8 +128,8 @@ impl Draft {
         let message = NewMessage { conversation, sender, client_id: &self.client_id, data: &data };
 
         // The insert does not say why it refused a message, so infer the reason. Nobody can leave a
-        // direct conversation, so there the sender must have been blocked. In a group, the sender
-        // is not a member.
+        // direct conversation, so if the sender is one of its two users, report a block. Otherwise,
+        // report that the sender is not a member.
         let rejection = if conversation.peer_of(sender).is_some() { blocked } else { not_a_member };
         messages::insert(tx, &message, seq).await?.ok_or_else(rejection)
     }

@@ -1,4 +1,4 @@
-//! The rate limits and bulkheads of each user. They are keyed by user, so that more sockets give
+//! The rate limits and bulkheads. The rate limits are keyed by user, so that more sockets give
 //! nobody a larger share.
 //!
 //! The penalty for exceeding a limit must not cause even more work. If we closed the socket

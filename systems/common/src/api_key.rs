@@ -1,4 +1,4 @@
-//! The API key, which is the only credential in a system without accounts.
+//! An API key, for a system that needs a credential but has no accounts.
 
 use subtle::ConstantTimeEq;
 use voussoir::ratelimit::{RateLimiter, TokenBucket};
@@ -10,8 +10,8 @@ use crate::{ClientInfo, Problem};
 /// with a wrong key, but is far too few to guess a key.
 const GUESSES_PER_MINUTE: u32 = 30;
 
-/// An API key, with brute-force protection: a node accepts 30 wrong keys per minute from each
-/// network.
+/// An API key, with brute-force protection: on each node, a network can try 30 wrong keys per
+/// minute.
 #[allow(missing_debug_implementations)]
 pub struct ApiKey {
     account: &'static str,

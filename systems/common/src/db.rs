@@ -64,8 +64,8 @@
 //!
 //! If PostgreSQL refuses new connections, reads and writes wait in a single queue for the
 //! connections that the pool already has. Do not use the `Db` while you hold a [`Tx`], because you
-//! could end up waiting for your own connection. The pool closes connections that have been idle
-//! for 30 s, but always keeps one.
+//! could end up waiting for your own connection. The pool closes PostgreSQL connections that have
+//! been idle for 30 s, except for the last one.
 //!
 //! With SQLite, writes that grow the file must leave a [reserve](crate::disk) of free disk space.
 //!
@@ -393,8 +393,8 @@ impl Db {
     /// crashed node does not prevent a start either: each node holds a lock, which is released when
     /// its process ends, or five seconds after its machine has gone silent.
     ///
-    /// Each node checks once per second whether a conflicting node has taken the lock while it was
-    /// silent. If so, it starts to reject writes.
+    /// With PostgreSQL, a node checks once per second that it still holds its lock. If a
+    /// conflicting node has taken the lock in the meantime, this node starts to reject writes.
     ///
     /// # Errors
     ///

@@ -23,9 +23,9 @@
 //!
 //! # Timeouts and disk space
 //!
-//! Each call has a timeout, and so does each chunk of a stream. After five timeouts or failed
-//! connections in a row, a circuit breaker makes calls fail fast. The metrics are `objects_up`,
-//! `objects_owned`, and `objects_calls_total`.
+//! Each call except `delete_unfinished` has a timeout, and so does each chunk of a stream. After
+//! five timeouts or failed connections in a row, a circuit breaker makes calls fail fast. The
+//! metrics are `objects_up`, `objects_owned`, and `objects_calls_total`.
 //!
 //! Each [client](crate::client) can make up to eight calls concurrently. Further calls wait for a
 //! turn, for at most the duration of the timeout.
@@ -143,7 +143,7 @@ impl From<ObjectMeta> for Entry {
     }
 }
 
-// All operations have the same errors, so `ObjectError` documents them once.
+// These operations share one error type, so `ObjectError` documents the errors once.
 #[allow(clippy::missing_errors_doc)]
 impl Objects {
     /// Creates or replaces an object. Use this for objects of up to a few megabytes.
@@ -270,8 +270,8 @@ impl Objects {
         }
     }
 
-    /// Deletes all objects below a prefix whose names fit the [`Layout`], and the half-written
-    /// files that a crash has left there.
+    /// Deletes the objects below `prefix`, and the half-written files that a crash has left there.
+    /// Names that do not fit the [`Layout`] are left alone.
     pub async fn delete_all(&self, prefix: &str) -> Result<()> {
         let Shared { store, directory, layout, calls, .. } = &*self.0;
         let layout = *layout;
@@ -388,8 +388,8 @@ impl Objects {
     }
 }
 
-/// Splits a stream into parts of exactly [`PART`] bytes, because some S3 servers demand equal
-/// parts.
+/// Splits a stream into parts of exactly [`PART`] bytes, except for the last one, because some S3
+/// servers demand equal parts.
 struct Parts<S> {
     content: S,
     rest: Bytes,
@@ -417,8 +417,8 @@ impl<E, S: Stream<Item = Result<Bytes, E>> + Unpin> Parts<S> {
     }
 }
 
-/// Validates an object name. Only accepts names that mean the same in all file systems and in S3,
-/// and that cannot escape the storage directory.
+/// Validates an object name. Only accepts names whose characters are safe in file systems and in
+/// S3, and that cannot escape the storage directory.
 fn path(name: &str) -> Result<Path> {
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"/._-".contains(&byte);
     let is_valid = name.len() <= 240 && name.bytes().all(is_plain);

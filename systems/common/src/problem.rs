@@ -14,7 +14,7 @@ use voussoir::ratelimit::{Decision, Denied};
 
 use crate::origin;
 
-/// An error response. Each cause of failure has its own `kind`, which is sent as the `type` field.
+/// An error response. Its `kind` names the cause, and is sent as the `type` field.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{detail}")]
 pub struct Problem {

@@ -1,4 +1,5 @@
-//! The metrics of the process, under the names that the Prometheus client libraries use.
+//! The metrics of the process. The standard ones have the names that the Prometheus client
+//! libraries use.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 use std::{fmt, fs};

@@ -28,7 +28,7 @@ const TIMEOUT: Duration = Duration::from_secs(3);
 /// before.
 const LAST_REQUESTS: Duration = Duration::from_millis(200);
 
-/// The options for service discovery, which [`main`](crate::main) adds to every system.
+/// The options for service discovery, which [`main`](crate::main) adds to a system's command line.
 #[derive(Clone, Debug, Default, clap::Args)]
 pub struct Registration {
     /// URL of the gateway cluster to register with, such as

@@ -2,7 +2,7 @@
 //! shuts down gracefully.
 //!
 //! A *client* is a verified account, or else a network: an IPv4 address, or the /56 of an IPv6
-//! address. Each request passes through these steps before it reaches any of the system's
+//! address. By default, a request passes through these steps before it reaches any of the system's
 //! middleware:
 //!
 //! | Step | Default for each client | When exceeded |
@@ -19,9 +19,9 @@
 //! limits for each [`Route`](crate::routes::Route). Each node enforces the limits on its own. Every
 //! 429 and 503 response has a `Retry-After` header.
 //!
-//! A handler runs to completion even if its client disconnects, and keeps its permits until then.
-//! Otherwise, a client could start unlimited work by disconnecting after each request. If work
-//! outlives the handler, move the `Extension<RequestPermit>` into it.
+//! The handler of an ordinary request or a transfer keeps running if its client disconnects, and
+//! keeps its permits until it ends. Otherwise, a client could start unlimited work by disconnecting
+//! after each request. If work outlives the handler, move the `Extension<RequestPermit>` into it.
 //!
 //! # Why not `BulkheadLayer` and `TimeoutLayer`?
 //!
@@ -120,8 +120,8 @@ impl Server {
         }
     }
 
-    /// Records metrics for all routes, and counts rejections. Adds `/metrics` for Prometheus, and
-    /// `/healthz`, which responds as long as the process is running.
+    /// Records metrics for the system's routes, and counts rejections. Adds `/metrics` for
+    /// Prometheus, and `/healthz`, which responds as long as the process is running.
     pub fn metrics(self, metrics: &Metrics) -> Self {
         Self { metrics: Some(metrics.clone()), ..self.rejections(metrics.rejections()) }
     }

@@ -1,7 +1,7 @@
 //! Caches that turn the ids of a page into posts and users (hydration).
 //!
 //! Timelines hold only ids, so a like changes one row and not 20,000 copies. A page then needs
-//! about 40 rows, and each cache loads all of its misses with one query.
+//! about 40 rows, and the caches load the missing ones in batches.
 //!
 //! We trust the caches for a post's content, but never for its existence. Every post in a response
 //! was found by a database query made by the same request. A deleted post therefore disappears from

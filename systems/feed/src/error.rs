@@ -1,7 +1,7 @@
 //! Errors, and their responses.
 //!
-//! An error response has problem details (RFC 9457), as in all our systems, plus the `error` field
-//! that Mastodon's clients show.
+//! An error response has problem details (RFC 9457), plus the `error` field that Mastodon's clients
+//! show. OAuth errors use the format of RFC 6749 instead.
 
 use std::fmt::Display;
 

@@ -60,7 +60,8 @@ pub(crate) async fn choose(tx: &mut Tx, author: &User) -> Result<Delivery, DbErr
     }
 }
 
-/// Enqueues the first fan-out job for a new post, unless the post uses fan-out on read.
+/// Enqueues the first fan-out job for a new post, unless the post uses fan-out on read or its
+/// author has no followers.
 pub(crate) async fn start(tx: &mut Tx, post: &Post) -> Result<(), DbError> {
     if post.delivery == Delivery::Pushing {
         jobs::enqueue(tx, &Task::Push { post: post.id, author: post.author, after: START }).await?;
@@ -69,7 +70,7 @@ pub(crate) async fn start(tx: &mut Tx, post: &Post) -> Result<(), DbError> {
 }
 
 /// Enqueues the jobs that remove a deleted post's timeline rows and boosts. Readers already skip
-/// those rows and boosts, so the jobs only free space.
+/// those rows and boosts, so the jobs mainly free space.
 pub(crate) async fn undo(tx: &mut Tx, post: &Post) -> Result<(), DbError> {
     if post.delivery != Delivery::Pulled {
         db::timelines::begin_retraction(tx, post.id, post.author).await?;
@@ -88,8 +89,8 @@ pub(crate) async fn start_trimming(tx: &mut Tx) -> Result<(), DbError> {
     jobs::enqueue(tx, &Task::Trim { after: START }).await
 }
 
-/// A fan-out job. It does one batch of work, usually for the next users with ids above `after`, and
-/// then enqueues the job for the following batch.
+/// A fan-out job. It does one batch of work, usually for the next users with ids above `after`. If
+/// more work remains, it enqueues the job for the following batch.
 #[derive(Clone, Copy, Serialize, Deserialize)]
 enum Task {
     Push { post: PostId, author: UserId, after: UserId },

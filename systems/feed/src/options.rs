@@ -9,7 +9,7 @@ use voussoir::ratelimit::Limit;
 #[derive(Clone, Debug, clap::Parser)]
 #[command(version)]
 pub struct Options {
-    /// The options that all systems share.
+    /// The options that most systems share.
     #[command(flatten)]
     pub service: common::Options,
     /// The options that say where images and videos are stored.

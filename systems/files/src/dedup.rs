@@ -226,7 +226,8 @@ async fn add_parts(tx: &mut TreeTx, parts: &[(&Hash, u64)]) -> Result<Content> {
     Ok(Content { id, size: parts.last().map_or(0, |&(_, stop)| stop) })
 }
 
-/// Removes each of `contents` that no version uses anymore, and releases its chunks.
+/// Removes each of `contents` that no version uses anymore, and releases the chunks that nothing
+/// else needs.
 pub(crate) async fn remove_contents(tx: &mut TreeTx, contents: &[ContentId]) -> Result<()> {
     let hashes = db::parts::delete_unused(tx, contents.iter()).await?;
     quota::refund(tx, ROW * hashes.len() as u64);

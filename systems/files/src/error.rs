@@ -15,7 +15,7 @@ pub(crate) type Result<T, E = Error> = std::result::Result<T, E>;
 
 #[derive(Clone, Debug, thiserror::Error)]
 pub(crate) enum Error {
-    /// An error that all systems have, such as an invalid field or an outage.
+    /// An error that needs no variant of its own, such as an invalid field or an outage.
     #[error(transparent)]
     Common(#[from] Problem),
     #[error("`{field}` is too large: expected at most {limit} {unit}.")]

@@ -1,4 +1,5 @@
-//! Changes to single files and folders. Each change adds a version, so nothing is overwritten.
+//! Changes to single files and folders. New content is saved as a new version, so the old content
+//! is not overwritten.
 
 use std::slice;
 

@@ -60,7 +60,7 @@ async fn restore_file(tx: &mut TreeTx, old: Entry) -> Result<Entry> {
     files::save(tx, &old.path, current, content, None).await
 }
 
-/// Restores the entries below `path` that existed at the version `as_of` and are missing now.
+/// Restores the entries at or below `path` that existed at the version `as_of` and are missing now.
 /// Nothing that exists now is replaced.
 async fn restore_missing(tx: &mut TreeTx, path: &FilePath, as_of: Version) -> Result<()> {
     locking::check(tx, path, Access::Bind)?;

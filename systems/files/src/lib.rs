@@ -28,8 +28,8 @@
 //! 13. `sharing`: a share link survives if its file is replaced within a minute, as when an editor
 //!     saves it. After that minute, a new file at the same path is not shared.
 //!
-//! `api` has the routes and WebDAV, and `db` has all SQL. Requests reach the data through the
-//! `tree` module, which confines them to the files of one user.
+//! `api` has the routes and WebDAV, and `db` has all SQL. A request for files gets a `Tree`, which
+//! confines it to the files of one user.
 
 #![forbid(unsafe_code)]
 

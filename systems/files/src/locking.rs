@@ -1,6 +1,6 @@
-//! Enforces WebDAV's write locks (RFC 4918, section 7). Each change checks the locks inside its own
-//! transaction, so they apply on all routes and nodes, and even to an upload that began before the
-//! lock was taken.
+//! Enforces WebDAV's write locks (RFC 4918, section 7). Each change to a file or folder checks the
+//! locks inside its own transaction, so they apply on all routes and nodes, and even to an upload
+//! that began before the lock was taken.
 
 use bytes::Bytes;
 

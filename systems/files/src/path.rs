@@ -27,7 +27,8 @@ pub(crate) struct FilePath(String);
 db::newtype!(FilePath(String));
 
 impl FilePath {
-    /// Returns this path with `name` appended. Fails if the name is invalid.
+    /// Returns this path with `name` appended. Fails if the name is invalid or the path gets too
+    /// long.
     pub(crate) fn child(&self, name: &str) -> Result<Self> {
         let name: String = name.nfc().collect();
         let is_plain = !name.contains(|character: char| character == '/' || character.is_control());

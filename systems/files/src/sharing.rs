@@ -2,8 +2,8 @@
 //!
 //! Many editors save by moving or deleting the old file, and then putting a new one in its place.
 //! So when a shared file disappears, its link is suspended for a minute, and resumes if a file
-//! returns to that path. After the minute, the link has ended, and a later file at that path is
-//! never shared. Deleting or moving a folder is not a save, so it ends all links in the folder
+//! returns to that path. After the minute, the link has ended, and does not share a later file at
+//! that path. Deleting or moving a folder is not a save, so it ends all links in the folder
 //! immediately.
 
 use std::time::Duration;

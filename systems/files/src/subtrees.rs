@@ -12,8 +12,8 @@ use crate::locking::{self, Access};
 use crate::path::{FilePath, MAX_PATH};
 use crate::{files, quota, sharing};
 
-/// The maximum number of entries that one transaction can change. With SQLite, all other writes
-/// have to wait for that transaction.
+/// The maximum number of entries in a subtree that is copied, moved, deleted, or restored. With
+/// SQLite, all other writes have to wait for that transaction.
 pub(crate) const MAX_ENTRIES: usize = 100_000;
 
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -31,8 +31,8 @@ pub(crate) fn parse_cursor(app: &App, cursor: &str) -> Result<Version> {
     }
 }
 
-/// Waits for changes after the version `seen`, and returns them. Returns an empty list after
-/// [`MAX_WAIT`], or when the node shuts down.
+/// Waits for changes after the version `seen`, and returns the first page of them. Returns an empty
+/// list after [`MAX_WAIT`], or when the node shuts down.
 pub(crate) async fn wait_for_changes(tree: &Tree, seen: Version) -> Result<Vec<Entry>> {
     let App { db, changes, shutdown, .. } = &*tree.app;
     let deadline = Instant::now() + MAX_WAIT;

@@ -36,7 +36,7 @@ impl Tree {
     }
 
     /// Returns whether the request has come through a share link. Such a visitor cannot write, and
-    /// cannot see locks, properties, or the quota.
+    /// cannot see locks, client-defined properties, or the quota.
     pub(crate) fn is_visitor(&self) -> bool {
         self.link.is_some()
     }

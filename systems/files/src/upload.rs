@@ -148,8 +148,8 @@ fn incomplete() -> Error {
     Error::invalid("body", "all bytes that were announced")
 }
 
-/// A running upload, which splits a stream into chunks and stores them. Dropping it releases those
-/// chunks.
+/// A running upload, which splits a stream into chunks and stores them. Dropping it before the file
+/// is saved releases those chunks.
 struct Upload {
     tree: Tree,
     id: UploadId,

@@ -24,7 +24,7 @@ pub struct Demo {
 pub enum Traffic {
     /// No requests.
     Off,
-    /// About 60 requests per second.
+    /// About 70 requests per second.
     Calm,
     /// Four times as many requests as `calm`.
     Busy,

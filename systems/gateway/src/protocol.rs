@@ -1,4 +1,4 @@
-//! The rules of HTTP, TLS, and gRPC that all other parts of the gateway follow.
+//! The rules of HTTP, TLS, and gRPC that the gateway follows.
 
 pub(crate) mod attempt_error;
 pub(crate) mod client;

@@ -18,8 +18,8 @@ pub(crate) const INTERVAL: Duration = Duration::from_millis(250);
 /// agreeing. It is half of the clock skew that replicas tolerate in the timestamps of records.
 const MAX_OFFSET: u64 = 250;
 
-/// How long a reading of another node's clock stays valid. Clocks drift apart by about 60 ms in
-/// this time.
+/// How long a reading of another node's clock stays valid. At a drift of 100 ppm, two clocks move
+/// 60 ms apart in this time.
 const MAX_AGE: Duration = Duration::from_secs(600);
 
 /// The links to the other members.

@@ -17,7 +17,7 @@
 //!
 //! `api` has the Redis protocol and the HTTP routes, and `db` has the disk. To follow a command,
 //! start in `api/connection.rs`. `server` starts a `node`, `admin` has the admin commands, and
-//! `launcher` starts five nodes and shows them on a page.
+//! `launcher` starts a local cluster and shows its nodes on a page.
 
 #![forbid(unsafe_code)]
 

@@ -214,7 +214,8 @@ impl Node {
     /// leave abandoned (forcibly removed) nodes out of `nodes`.
     fn can_do_without(&self, topology: &Topology, nodes: &Reasons) -> bool {
         match topology.nodes.iter().filter(|node| topology.members.is_abandoned(node)).count() {
-            // Each acknowledged write is on two nodes, so one node can be missing.
+            // A write that a quorum has acknowledged is on at least two nodes, so one node can be
+            // missing.
             0 => nodes.len() <= 1,
             // By abandoning a node, the operator has accepted that writes may be lost. Each key
             // still has a third replica, so one more node can be missing. But wait for the missing

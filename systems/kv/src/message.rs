@@ -157,7 +157,7 @@ pub(crate) struct Status {
     pub(crate) seconds: f64,
     /// The number of valid commands that failed.
     pub(crate) failures: u64,
-    /// The error of the most recent failed command.
+    /// The error of the most recent valid command that failed.
     pub(crate) last_failure: Option<String>,
     /// A warning if this node's clock disagrees with most of the other nodes' clocks.
     pub(crate) wrong_clock: Option<String>,

@@ -32,8 +32,8 @@ impl App {
         Ok(Self {
             throttle: Throttle::new(&backend)?,
             pipelines: Pipelines::new(&backend),
-            // A misconfigured proxy causes a warning on every request, so log at most six per
-            // minute.
+            // A misconfigured proxy causes a warning on every request, so limit the log to about
+            // six warnings per minute.
             warnings: RateLimiter::new(TokenBucket::per_minute(6)),
             backend,
             rule_file,

@@ -1,4 +1,5 @@
-//! The rules for proxies come from a file, and reloading the file does not reset anyone's limit.
+//! The rules for proxies come from a file, and a reload can change their limits without resetting
+//! their counts.
 //!
 //! A rule keeps its counts across a reload as long as it keeps its name and its key (and its path,
 //! if the key uses a path segment). If the new file is invalid, or changes a limit in a way that

@@ -12,7 +12,8 @@ use crate::shares;
 use crate::templates::EventType;
 use crate::user::UserName;
 
-/// One message to one user on one channel. Its JSON form is also the body of its webhook.
+/// One message to one user on one channel. Its JSON form, plus the address in `to`, is also the
+/// body of its webhook.
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct Delivery {
     pub(crate) id: DeliveryId,

@@ -4,10 +4,10 @@
 //! and mail. A backlog of mails therefore delays no urgent SMS. Within a queue, senders and
 //! recipients [take turns](crate::shares).
 //!
-//! An attempt needs the database three times: to get its lease, to read the delivery, and to store
-//! the result. Attempts run independently, so that a slow call delays no other, but attempts that
-//! are at the same step share one batched statement. The round trips per delivery therefore fall as
-//! the load rises.
+//! A typical attempt needs the database three times: to get its lease, to read the delivery, and to
+//! store the result. Attempts run independently, so that a slow call delays no other, but attempts
+//! that are at the same step share one batched statement. The round trips per delivery therefore
+//! fall as the load rises.
 
 use std::collections::HashMap;
 use std::sync::Arc;

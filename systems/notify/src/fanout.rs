@@ -3,9 +3,10 @@
 //! The templates are rendered immediately, so the sender gets an error for an unknown user, type,
 //! or field, and a later change of a template cannot break a queued message. Then one transaction
 //! stores the idempotency key, the deliveries, and their jobs (a *transactional outbox*). After the
-//! response, no crash can lose the event, and a retry cannot duplicate it.
+//! response, no crash can lose the event, and a retry with the same key cannot duplicate it.
 //!
-//! An in-app message needs no provider. It is delivered by being stored, so it gets no job.
+//! An in-app message needs no provider. It is delivered by being stored, so it gets no job, unless
+//! the user has opted out of it or wants it in a digest.
 
 use std::time::Duration;
 
@@ -66,8 +67,9 @@ struct Fanout {
     queued: Vec<Delivery>,
 }
 
-/// Stores an event, and returns its id once it is durable. If the sender has used the idempotency
-/// `key` before, returns the id of that first event.
+/// Stores an event, and returns its id once it is durable. If the sender has already sent the same
+/// event with the idempotency `key`, returns the id of that first event. Reusing a key for a
+/// different event is an error.
 pub(crate) async fn accept(
     app: &App,
     sender: &Account,

@@ -1,7 +1,7 @@
 //! In-app messages are numbered rows, and streams read them only after a change.
 //!
 //! A stream is a cursor into the table, so a reader misses nothing, and a slow reader needs no
-//! buffer. An idle stream costs no query. Two things wake it:
+//! buffer. An idle stream does not poll the table itself. Two things wake it:
 //!
 //! * **A hint** after each commit, which reaches the other nodes through Redis. It is fast, but can
 //!   be lost.

@@ -22,16 +22,17 @@ pub struct Options {
     /// unless they are urgent
     #[arg(long, value_name = "NUMBER", default_value_t = 5)]
     pub push_per_hour: u32,
-    /// Maximum number of events per hour that an account with the `user` role may send to one node
+    /// Rate limit, in events per hour, for each account with the `user` role. Each node counts
+    /// separately
     #[arg(long, value_name = "NUMBER", default_value_t = 60)]
     pub events_per_hour: u32,
     /// How long a digest collects messages before it is sent [default: 1h, or 15s with demo
     /// providers]
     #[arg(long, value_name = "DURATION", value_parser = voussoir::duration::parse)]
     pub digest_after: Option<Duration>,
-    /// Maximum number of messages in a queue. An event that needs a full queue gets a 503. A single
-    /// sender can fill half of a queue. Push, SMS, and mail each have one queue for urgent
-    /// messages, and one for the rest
+    /// Number of messages at which a queue counts as full. An event that needs a full queue gets a
+    /// 503. A single sender can fill half of a queue. Push, SMS, and mail each have one queue for
+    /// urgent messages, and one for the rest
     #[arg(long, value_name = "NUMBER", default_value_t = 2_000_000)]
     pub max_queued: u32,
 }

@@ -79,7 +79,8 @@ pub(crate) fn check(templates: &Templates) -> Result<()> {
     templates.values().try_for_each(|template| compile(template).map(drop))
 }
 
-/// Renders templates. Rejects data with missing fields, and with fields that no template uses.
+/// Renders templates. Rejects data that lacks a field that a template needs, or that has a field
+/// that no template uses.
 pub(crate) fn render<'a>(
     templates: impl Iterator<Item = &'a Content>,
     recipient: &UserName,

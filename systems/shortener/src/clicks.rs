@@ -89,7 +89,8 @@ impl Clicks {
         })
     }
 
-    /// Counts a click on a link. Returns `false` if the link has reached its click limit.
+    /// Counts a click on a link. Returns `false` if the link has a click limit, and has reached it
+    /// or been deleted.
     pub(crate) async fn admit(&self, link: &Link, visit: &Visit) -> Result<bool, DbError> {
         if link.max_clicks.is_none() {
             self.count(&link.id, &link.domain, visit);

@@ -4,10 +4,11 @@
 //!
 //! 1. `codes`: a code is a number from a shared counter, in a secret order. Nodes reserve the
 //!    numbers in ranges.
-//! 2. `links`: a write returns when it is durable, and then invalidates the link on all nodes.
+//! 2. `links`: a write returns when it is durable, and a change invalidates the link on all nodes.
 //! 3. `cache`: redirects read through a cache, with stampede protection, negative caching, and
 //!    stale-if-error.
-//! 4. `target`: where a link leads is a pure function of the link, its `rules`, and the `visit`.
+//! 4. `target`: where a link leads depends only on the link, its `rules`, the `visit`, and the
+//!    time.
 //! 5. `clicks`: counting is write-behind, so a redirect does not wait for the database.
 //! 6. `statistics`: all readers of a link's statistics share one query.
 //! 7. `retention`: nothing that anonymous clients send is stored without a bound.
@@ -34,7 +35,7 @@ mod orphan;
 mod rules;
 mod visit;
 
-// The modules that each of voussoir's reference systems has.
+// The supporting code: routes, shared state, SQL, errors, and options.
 mod api;
 mod app;
 mod db;

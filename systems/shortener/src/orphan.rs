@@ -7,7 +7,8 @@ use crate::link::LinkId;
 pub(crate) enum Orphan {
     /// A visit to the home page.
     Home,
-    /// A visit to a code that is unknown or has expired.
+    /// A visit to a code that is unknown, or whose link is not usable, for example because it has
+    /// expired.
     Code,
     /// A visit to a path that cannot be a code.
     Path,

@@ -44,7 +44,7 @@ const KEEP_MINUTES: i64 = 48 * 60;
 
 const SWEEP_INTERVAL: Duration = Duration::from_secs(60);
 
-/// The maximum number of rows that one transaction deletes.
+/// The maximum number of rows in one batch of deletions.
 const BATCH: u64 = 2_000;
 
 /// A job that deletes the clicks of a link that no longer exists.

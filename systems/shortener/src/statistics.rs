@@ -24,7 +24,7 @@ use crate::link::LinkId;
 use crate::visit::browser;
 
 /// How long statistics are cached. This is short enough for them to look live. However many
-/// visitors watch a link, its statistics are loaded only once in this time.
+/// visitors watch a link, a node loads its statistics only once in this time.
 const TTL: Duration = Duration::from_secs(2);
 
 /// The sample of newest clicks from which the breakdowns by referrer, browser, and network are

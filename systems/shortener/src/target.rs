@@ -1,4 +1,4 @@
-//! Where a link leads is a pure function of the link and the visit.
+//! Where a link leads depends only on the link, the visit, and the current time.
 //!
 //! A link carries its rules, so one cached entry serves all visitors, and a redirect needs no I/O.
 

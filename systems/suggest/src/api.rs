@@ -1,10 +1,10 @@
 //! The HTTP API. A handler validates its request, calls the domain logic, and serializes the
 //! result.
 //!
-//! The server gives each route a rate limit and a fair share for each client. Each route declares
-//! how much a request counts against the rate limit, with an autocomplete request (one keystroke)
-//! counting as 1. Autocomplete requests and reported searches also pass through the layers in
-//! `load_shedding`.
+//! The server gives each route a rate limit and a fair share for each client. A route can declare
+//! how much a request counts against the rate limit. The default is 1, which is what an
+//! autocomplete request (one keystroke) costs. Autocomplete requests and reported searches also
+//! pass through the layers in `load_shedding`.
 
 mod complete;
 mod load_shedding;

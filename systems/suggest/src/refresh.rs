@@ -38,8 +38,9 @@ struct Poll {
 
 const FAST_POLL: Poll = Poll { interval: Duration::from_millis(250), overlap_ms: 2_000 };
 
-/// A second poll that catches slow commits. Its overlap is as long as all of a transaction's
-/// timeouts together. Rereading that much in every `FAST_POLL` would be too expensive.
+/// A second poll that catches slow commits. Its overlap is long enough to cover the timeouts that a
+/// transaction has between writing a phrase and committing. Rereading that much in every
+/// `FAST_POLL` would be too expensive.
 const SLOW_POLL: Poll = Poll { interval: Duration::from_secs(5), overlap_ms: 16_000 };
 
 /// The pause after a failure.

@@ -4,10 +4,10 @@
 //! A system implements [`System`], and calls [`check`] in a test. This package's README lists what
 //! the suite requires, and shows how to add a system. The suite only runs on Linux.
 //!
-//! A *scene* is one test scenario. It starts its own *deployment*, which is either a single node,
-//! or a cluster with its servers. The scene then does one thing to the deployment, such as
-//! attacking a route or freezing PostgreSQL, while a client called the *probe* behaves like an
-//! ordinary user.
+//! A *scene* is one test scenario. A typical scene starts its own *deployment*, which is either a
+//! single node, or a cluster with its servers. The scene then does one thing to the deployment,
+//! such as attacking a route or freezing PostgreSQL, while a client called the *probe* behaves like
+//! an ordinary user.
 
 /// Returns an error with a formatted message unless a condition holds.
 #[macro_export]

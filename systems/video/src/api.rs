@@ -27,7 +27,7 @@ use serde::Deserialize;
 use crate::app::App;
 use crate::ids::UserName;
 
-/// The cost of a request that waits for a commit, or that makes several queries.
+/// The cost of the heavier requests, such as those that store an upload or make several queries.
 const HEAVY: u32 = 2;
 
 /// The cost of a request that makes up to one query for each video of a list.

@@ -1,4 +1,4 @@
-//! Each new video is posted to the `feed` service on behalf of its owner.
+//! If `--feed` is set, each new video is posted to the `feed` service on behalf of its owner.
 
 use std::time::Duration;
 

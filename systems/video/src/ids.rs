@@ -1,6 +1,7 @@
 //! The ids of videos, attempts, and users, and the names of objects.
 //!
-//! Ids are random, so they do not depend on a clock, and are not reused after a backup is restored.
+//! Video and attempt ids are random, so they do not depend on a clock, and are not reused after a
+//! backup is restored.
 
 use std::fmt;
 

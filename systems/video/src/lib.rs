@@ -1,6 +1,6 @@
 //! A video service built with voussoir.
 //!
-//! A video takes seven steps, and each of them is one file:
+//! A video takes seven steps, each of which has its own module:
 //!
 //! 1. `upload`: the original is stored in parts, so that any node can resume after the last one.
 //! 2. `scheduling`: a probe estimates the cost of the video. The cost decides its queue, and is
@@ -18,7 +18,7 @@
 //! 8. `quota`: a user's storage usage is the total size of the videos that the user can see and
 //!    delete.
 //! 9. `likes`: many likes share one update of their video (write-behind).
-//! 10. `feed`: each new video becomes a post in another system.
+//! 10. `feed`: with `--feed`, each new video becomes a post in another system.
 //!
 //! `api` has the HTTP routes, and `db` has all SQL.
 

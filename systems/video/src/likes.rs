@@ -22,8 +22,8 @@ pub(crate) type LikeCounts = WriteBehind<VideoId, ()>;
 /// Creates the queue, and fills it with the videos that have uncounted likes, for example because a
 /// node has crashed.
 pub(crate) async fn counts(db: &Db) -> Result<LikeCounts, Error> {
-    // Flush once per second. The counts still look live, and a node writes even a popular video's
-    // row only that often.
+    // Flush once per second. The counts still look live, and a node updates even a popular video's
+    // count only that often.
     let counts = WriteBehind::builder()
         .interval(Duration::from_secs(1))
         .capacity(CAPACITY as usize)

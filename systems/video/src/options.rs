@@ -12,7 +12,7 @@ use voussoir::ratelimit::Limit;
 #[derive(Clone, Debug, clap::Parser)]
 #[command(version)]
 pub struct Options {
-    /// The options that all systems have in common.
+    /// The options that this system shares with most others.
     #[command(flatten)]
     pub service: common::Options,
     /// The options for accounts.

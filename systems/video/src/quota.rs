@@ -1,8 +1,8 @@
 //! A user's storage usage is the total size of the videos that the user can see and delete.
 //!
 //! At first, a video counts with the announced length of its upload. Once it is published, it
-//! counts with the size of its renditions. A file that cannot be processed does not count. There is
-//! no separate counter that a failure could leave too high.
+//! counts with the size of its transcoded files. A file that cannot be processed does not count.
+//! There is no separate counter that a failure could leave too high.
 
 use common::db::{DbError, Tx};
 

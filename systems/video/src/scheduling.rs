@@ -16,9 +16,9 @@
 //! because a running job is never preempted (head-of-line blocking). So short videos have workers
 //! of their own, and a user gets only one worker of each queue.
 //!
-//! The estimate can be wrong, for example if later frames are larger than the first one, so each
-//! job has a time budget. A job that overruns its budget starts again in the bulk queue, and its
-//! owner is charged at least the full `--time-limit`.
+//! The estimate can be wrong, for example if later frames are larger than the first one, so
+//! transcoding jobs have a time budget. A job that overruns its budget starts again in the bulk
+//! queue, and its owner is charged at least the full `--time-limit`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -247,7 +247,7 @@ mod tests {
     }
 
     #[test]
-    fn phone_clips_go_to_the_express_queue_and_long_videos_to_bulk() {
+    fn cheap_videos_and_most_phone_clips_go_to_the_express_queue_and_others_to_bulk() {
         for (height, frame_rate, seconds, is_hdr, queue) in [
             (360, 30, 400, false, EXPRESS),
             (1080, 30, 120, true, EXPRESS),

@@ -23,7 +23,7 @@ fn hanging_loads_release_their_connections_after_the_background_timeout() {
 }
 
 #[test]
-fn without_a_background_timeout_hanging_loads_exhaust_the_pool() {
+fn without_a_background_timeout_hanging_loads_can_exhaust_the_pool() {
     let scene = |seed| Scene { background_timeout: Duration::MAX, ..Scene::idle(seed) };
     assert!((90..120).map(scene).any(stays_overloaded));
 }

@@ -98,7 +98,8 @@ async fn is_served(
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_proxy_retries_no_request_that_was_answered_or_may_still_be_running() -> Result<()> {
+async fn the_proxy_does_not_retry_after_a_response_a_timeout_or_a_reset_during_a_post() -> Result<()>
+{
     let usual = Policy::builder().timeout(60 * SECOND).attempt_timeout(10 * SECOND);
     let usual = usual.retry(Retry::default());
     let keyed_post: fn() -> Request<Body> =

@@ -31,8 +31,8 @@ enum Condition {
     Hung,
 }
 
-/// Three replicas and a client. The default settings follow all of the advice in the guide's
-/// chapter "Replicate a register".
+/// Three replicas and a client. The default settings follow the advice in the guide's chapter
+/// "Replicate a register".
 struct Register {
     disks: [Cell<Option<Value>>; 3],
     conditions: [Condition; 3],

@@ -1,7 +1,7 @@
 //! Benchmarks of whole programs under load: the service in `benches/service`, and the gateway
 //! compared with other proxies.
 //!
-//! Cargo builds each program just before it is measured. Each proxy has one worker, and gets
+//! Cargo builds our programs just before they are measured. Each proxy has one worker, and gets
 //! requests over 64 connections. We let the proxies keep more than 64 upstream connections open,
 //! because they would otherwise open new ones all the time.
 

@@ -1,5 +1,5 @@
-//! Draws a bar chart of all benchmark results on a logarithmic scale. Each bar shows voussoir's
-//! time or memory divided by that of the best other crate.
+//! Draws the results in the comparison tables as a bar chart on a logarithmic scale. Each bar shows
+//! voussoir's cost, such as time or memory, divided by that of the best competitor.
 
 use std::fmt::Write as _;
 

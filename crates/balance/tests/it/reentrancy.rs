@@ -1,5 +1,5 @@
-//! Checks that user code, such as an observer, can call back into the balancer. This works because
-//! the balancer holds no lock while it calls user code.
+//! Checks that observers, `pick_if` closures, and the destructors of backend values can call back
+//! into the balancer. This works because the balancer holds no lock while it runs them.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, Mutex, OnceLock};

@@ -188,8 +188,9 @@ fn only_one_thread_sends_a_probe_that_is_due() {
                     }
                     barrier.wait();
                     for _ in 0..20 {
-                        // This pick is a probe of the ejected backend. Dropping it without an
-                        // outcome counts as a failure.
+                        // In each round, only one of these picks may succeed, as a probe of the
+                        // ejected backend. Dropping the probe without an outcome counts as a
+                        // failure.
                         drop(balancer.pick_if(|backend| backend.id() == "0"));
                     }
                 }

@@ -1,5 +1,5 @@
-//! The ways in which real programs call a policy. Many of these tests use `tokio::spawn`, to check
-//! that the futures are `Send`.
+//! The ways in which real programs call a policy. Several of these tests use `tokio::spawn`, to
+//! check that the futures are `Send`.
 
 use std::error::Error;
 use std::future::{pending, ready};

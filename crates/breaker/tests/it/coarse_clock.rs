@@ -1,5 +1,5 @@
-//! Compares two breakers: one with an exact clock, and one with a coarse clock that lags as far
-//! behind as it is allowed to.
+//! Tests breakers whose clock is inexact. Most use a coarse clock that lags as far behind as it is
+//! allowed to.
 
 use std::time::Duration;
 

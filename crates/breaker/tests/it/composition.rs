@@ -1,6 +1,6 @@
 //! Tests calls whose futures are held without being polled or are dropped at random, and async
-//! calls that compete with blocking threads. In each case, a call may wait only while the resource
-//! that it needs is busy.
+//! calls that compete with blocking threads. In each case, a call must proceed soon after the
+//! resource that it needs becomes free.
 
 use std::future::{Future, poll_fn};
 use std::pin::pin;
@@ -37,7 +37,7 @@ async fn progresses<F: Future>(future: F) -> F::Output {
 }
 
 /// This simulates a crawler that fetches ten pages at a time, and follows a link from each page in
-/// the body of its loop. While the body waits, nobody polls the ten buffered futures.
+/// the body of its loop. While the body waits, nobody polls the buffered futures.
 #[tokio::test(start_paused = true)]
 async fn unpolled_calls_in_buffer_unordered_do_not_block_a_call_in_the_loop_body() {
     for limit in [1, 3] {

@@ -158,7 +158,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(sized(200, 10_000) as u32))]
 
     #[test]
-    fn the_error_reports_the_attempts_failure_whenever_the_total_timeout_expires(
+    fn the_total_timeout_does_not_hide_the_error_of_attempts_that_keep_failing(
         timeout in 200..1_000_u32,
         latency in 20..90_u32,
         max_attempts in prop_oneof![2..8_u32, Just(u32::MAX)],

@@ -163,12 +163,12 @@ fn assert_answers(scene: &Scene, share: f64) {
 }
 
 #[test]
-fn one_key_that_sends_three_times_the_capacity_harms_no_other_key() {
+fn one_key_that_sends_three_times_the_capacity_barely_harms_other_keys() {
     assert_answers(&database(2, &[good(50, 0.5), Group::new(1, 24.0, 10 * MS)]), 0.97);
 }
 
 #[test]
-fn eight_keys_with_costly_calls_harm_no_other_key() {
+fn eight_keys_with_costly_calls_barely_harm_other_keys() {
     assert_answers(&database(8, &[good(50, 0.5), Group::new(8, 24.0, 200 * MS)]), 0.97);
 }
 
@@ -179,7 +179,7 @@ fn without_fairness_keys_costly_calls_crowd_out_cheap_ones() {
 }
 
 #[test]
-fn one_key_with_sixty_slow_uploads_harms_no_other_key() {
+fn one_key_with_sixty_slow_uploads_barely_harms_other_keys() {
     for good_keys in [50, 1] {
         let uploads = Group::uploads(1, 10.0, 6 * SECOND);
         assert_answers(&database(8, &[good(good_keys, 0.3), uploads]), 0.97);
@@ -252,7 +252,7 @@ fn draw_scene(seed: u64) -> Scene {
 }
 
 #[test]
-fn random_attackers_do_not_harm_clients_that_stay_within_their_share() {
+fn random_attackers_barely_harm_clients_that_stay_within_their_share() {
     for seed in 0..sized(12, 300) as u64 {
         let scene = draw_scene(seed);
         let answers = scene.play(seed);

@@ -1,5 +1,6 @@
-//! Threads and canceled tasks use all operations of one cache, while user code panics at random.
-//! The cache's total weight must stay exact, no call may hang, and nothing may leak.
+//! Threads and canceled tasks run random operations on one cache, while user code panics at random.
+//! The cache's total weight must stay exact. Unless a `Drop` panics, no call may hang, and nothing
+//! may leak.
 //!
 //! A seed determines the options and the operations, but not how the threads interleave.
 
@@ -418,7 +419,7 @@ fn play(faults: &'static [Code], seed: u64) {
 }
 
 #[test]
-fn the_total_weight_stays_exact_and_nothing_hangs_or_leaks_when_user_code_panics() {
+fn the_total_weight_stays_exact_and_the_cache_stays_usable_when_user_code_panics() {
     let scenes = if is_long() { 240 } else { 18 };
     let seeds = test_support::seed()..;
 

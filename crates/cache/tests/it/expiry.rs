@@ -1,4 +1,4 @@
-//! Entries expire exactly on time.
+//! Tests when entries expire, including with a clock that is coarse or jumps.
 
 use std::time::Duration;
 

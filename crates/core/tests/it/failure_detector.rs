@@ -37,7 +37,7 @@ impl Server {
 }
 
 #[test]
-fn outage_detection_takes_six_times_the_usual_gap_between_successes_but_at_least_1_s() {
+fn outage_detection_takes_six_times_the_usual_gap_between_successes_from_1_s_to_6_min() {
     assert_eq!(Server::new().detection_time(), SECOND, "without any success");
 
     for (gap, expected) in [(MS, SECOND), (500 * MS, 3 * SECOND), (MINUTE, 6 * MINUTE)] {
@@ -94,7 +94,7 @@ fn outage_detection_soon_adapts_when_a_busy_server_becomes_quiet() {
 }
 
 #[test]
-fn a_long_outage_does_not_delay_detection_of_the_next_outage() {
+fn after_a_long_outage_the_next_outage_is_still_detected_within_5_s() {
     let mut server = Server::new();
     server.succeed(1_000, 10 * MS);
     server.succeed(1, HOUR);

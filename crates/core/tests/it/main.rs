@@ -1,4 +1,4 @@
-//! The integration tests of `voussoir-core`, in one binary: each module checks one claim.
+//! The integration tests of `voussoir-core`, in one binary.
 
 mod auto_traits;
 mod clocks;

@@ -1,5 +1,5 @@
-//! Stress tests in which many threads share one generator. If the `VOUSSOIR_LONG` environment
-//! variable is set, each case that uses `ids_per_thread` makes 10^7 ids in total.
+//! Stress tests in which many threads share one generator. Setting the `VOUSSOIR_LONG` environment
+//! variable raises `ids_per_thread` from a total of 200,000 ids to 10^7.
 
 use std::iter;
 use std::sync::{Barrier, Mutex};

@@ -1,4 +1,4 @@
-//! The integration tests of `voussoir-quorum`. Each module checks one claim.
+//! The integration tests of `voussoir-quorum`.
 
 mod auto_traits;
 mod clocks;

@@ -10,7 +10,7 @@ use voussoir_ratelimit::{Key, Limit, RateLimiter, TokenBucket};
 use crate::custom_model::{CustomModel, Workload};
 use crate::{manual, retry_after, size};
 
-/// Every algorithm, with `N` tokens per hour or per day.
+/// Token buckets and the window algorithms, with `N` tokens per hour or per day.
 const FORMS: [&str; 8] = [
     "N/h",
     "N/day",

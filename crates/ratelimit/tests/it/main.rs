@@ -1,4 +1,4 @@
-//! The integration tests of `voussoir-ratelimit`, in one binary: each module checks one claim.
+//! The integration tests of `voussoir-ratelimit`, in one binary.
 
 mod accuracy;
 mod coarse_clock;

@@ -52,8 +52,8 @@ async fn many_keys_with_10_000_custom_limits_agree_with_the_reference_model() {
         }
     }
 
-    // Redis should hold one entry per key, plus a log for each key that uses a sliding log, which
-    // is at most a tenth of the keys.
+    // Redis should hold one entry per key, plus a log for each key that uses a sliding log. About a
+    // tenth of the keys do.
     let entries: usize = redis::cmd("DBSIZE").query(&mut server.connection()).unwrap();
     println!("{entries} entries for {keys} keys");
     assert!(entries < keys + keys / 5, "{entries}");
@@ -78,7 +78,7 @@ const FORMS: [&str; 14] = [
 ];
 
 #[tokio::test]
-async fn every_method_behaves_as_in_the_in_memory_limiter() {
+async fn random_calls_with_changing_limits_behave_as_in_the_in_memory_limiter() {
     let Some(server) = Server::start(&[]) else { return };
     let clock = ManualClock::new();
     clock.set(Nanos::from_secs(1_800_000_000));

@@ -124,8 +124,8 @@ pub(crate) struct Certificates(TempDir);
 impl Certificates {
     pub(crate) const ELLIPTIC: &str = "ec -pkeyopt ec_paramgen_curve:P-256";
 
-    /// Creates the certificates, or reports the test as skipped and returns `None` if TLS is not
-    /// available.
+    /// Creates the certificates. If TLS is not available, reports the test as skipped and returns
+    /// `None`, or panics in CI.
     pub(crate) fn new() -> Option<Self> {
         Self::with(Self::ELLIPTIC, "IP:127.0.0.1")
     }

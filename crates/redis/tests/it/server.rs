@@ -19,7 +19,8 @@ pub(crate) struct Server {
 }
 
 impl Server {
-    /// Starts a server. If Redis is not installed, reports the test as skipped and returns `None`.
+    /// Starts a server. If Redis is not installed, reports the test as skipped and returns `None`,
+    /// or panics in CI.
     pub(crate) fn start(options: &[&str]) -> Option<Self> {
         let program = program()?;
         let options: Vec<String> = options.iter().map(ToString::to_string).collect();
@@ -142,7 +143,7 @@ pub(crate) fn wait_until(state: &str, is_reached: impl Fn() -> bool) {
 }
 
 /// Returns the name of the server program: `redis-server`, or `valkey-server` if `VOUSSOIR_VALKEY`
-/// is set. Returns `None` if it is not installed.
+/// is set. If it is not installed, returns `None`, or panics in CI.
 fn program() -> Option<&'static str> {
     let name = if std::env::var_os("VOUSSOIR_VALKEY").is_some() {
         "valkey-server"

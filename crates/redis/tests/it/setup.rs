@@ -1,5 +1,5 @@
-//! Checks that each URL format works, and that a misconfiguration causes a clear error when
-//! connecting.
+//! Checks that connections work over TLS and Unix sockets, and that a misconfiguration causes a
+//! clear error when connecting.
 
 use std::time::Duration;
 
@@ -85,9 +85,10 @@ async fn the_documented_acl_is_enough_for_each_type_that_uses_redis() {
 }
 
 /// The test collects the commands from the scripts' source code, so it fails if a script starts
-/// using a command that `connect` does not check.
+/// using a command that `connect` does not check. `INFO` is exempt, because `LeasedSnowflake`
+/// checks that permission itself.
 #[tokio::test]
-async fn connect_reports_each_missing_permission() {
+async fn connect_reports_missing_permissions_for_commands_and_keys() {
     let Some(server) = Server::start(&[]) else { return };
     let url = server.url().replace("://", &format!("://{LOGIN}"));
     let mut cases = vec![(" -eval".to_owned(), "eval".to_owned())];

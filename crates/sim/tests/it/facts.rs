@@ -1,5 +1,5 @@
-//! Checks that what a user sets explicitly on a `Simulation`, such as the dependency's queue
-//! length, holds in every generated scenario.
+//! Checks that generated scenarios respect what a user sets explicitly on a `Simulation`, such as
+//! the dependency's queue length.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use voussoir_sim::{Cluster, Distribution, FaultKind, Property, Simulation};
 use crate::common::*;
 
 #[test]
-fn generated_scenarios_never_override_an_explicit_simulation_option() {
+fn generated_scenarios_keep_explicit_options_such_as_the_queue_length() {
     let simulation = Simulation::new()
         .all_ingredients()
         .queue(7)

@@ -228,7 +228,7 @@ fn a_worker_pool_does_not_count_time_in_its_backlog_as_waiting() {
 }
 
 #[test]
-fn under_an_unknown_quota_a_worker_pool_loses_no_calls_only_with_the_batch_policy() {
+fn under_an_unknown_quota_a_worker_pool_loses_calls_with_retries_but_not_with_policy_batch() {
     let batch = Fault::new(FaultKind::Spike { factor: 1_000.0 }, Duration::ZERO..secs(1));
     let scenario = Scenario::new().rate(1.0).fault(batch).rate_limit(20, 20).worker_pool(32);
     let failed = |policy| run_layer(&scenario, &policy).client().failed;
@@ -262,7 +262,7 @@ fn a_rate_limited_resource_harms_other_callers_only_with_pause_on_refusal() {
 }
 
 #[test]
-fn ingredients_are_off_by_default_and_enabling_one_keeps_the_scenarios_faults() {
+fn ingredients_such_as_zones_are_off_by_default_and_do_not_change_a_scenarios_faults() {
     let signs = [
         (Ingredient::Weights, "weights"),
         (Ingredient::Zones, "remote"),

@@ -1,5 +1,5 @@
 //! Tests that the simulator still produces a report for a client that hangs, retries in a busy
-//! loop, claims successes that it did not have, or panics.
+//! loop, claims successes that it did not have, or panics during a call.
 
 use std::time::Duration;
 

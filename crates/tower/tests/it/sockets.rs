@@ -1,4 +1,5 @@
-//! All server layers together, with real connections and clients that disconnect at any time.
+//! The rate limit, timeout, cache, and bulkhead layers together, with real connections and clients
+//! that disconnect at any time.
 
 use std::convert::Infallible;
 use std::net::SocketAddr;
@@ -33,7 +34,7 @@ use crate::support::serve;
 const PERMITS: u32 = 50;
 const LIMIT: u32 = 10_000;
 
-/// A test service with all server layers applied.
+/// A test service behind four of our server layers, and four from tower-http.
 struct Service {
     app: Router,
     bulkhead: Bulkhead,
@@ -173,7 +174,7 @@ async fn no_response_header_other_than_vary_appears_twice() {
 }
 
 #[tokio::test]
-async fn expect_100_continue_works_through_all_layers() {
+async fn expect_100_continue_works_through_the_stack_of_layers() {
     let service = Service::new();
     let address = serve(service.app.clone()).await;
     let upload = |length: usize| {

@@ -168,7 +168,7 @@ proptest! {
     }
 
     #[test]
-    fn each_typed_prefix_finds_its_string_and_is_highlighted(text in mixed_text(), fold in fold()) {
+    fn typed_prefixes_find_their_string_and_are_highlighted(text in mixed_text(), fold in fold()) {
         let mut builder = Index::builder().fold(fold);
         builder.add(&text, 1).unwrap();
         let index = builder.build().unwrap();
@@ -230,7 +230,7 @@ const SAME: &[&[&str]] = &[
 ];
 
 #[test]
-fn spellings_of_a_word_find_each_other_after_each_keystroke() {
+fn spellings_of_a_word_find_each_other_and_complete_while_typing() {
     for spellings in SAME {
         for text in *spellings {
             for reader in readers(Fold::ALL, text) {

@@ -55,7 +55,7 @@ fn a_suggesters_memory_bytes_is_close_to_the_allocated_memory() {
 }
 
 #[test]
-fn removals_use_memory_only_during_a_checkpoint_and_only_once_per_string() {
+fn removing_absent_strings_uses_memory_only_during_a_checkpoint_and_once_per_string() {
     let strings = many(5_000);
     let suggest = Suggester::new(Index::build([("a", 1)]).unwrap());
     let remove_all = || strings.iter().for_each(|(text, _)| drop(suggest.remove(text)));

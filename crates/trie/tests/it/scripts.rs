@@ -1,5 +1,5 @@
-//! Tests that words in all writing systems are not split, and that Korean text is completed after
-//! each keystroke.
+//! Tests that combining marks and joiners do not split words in various writing systems, and that
+//! Korean text is completed after each keystroke.
 
 use voussoir_trie::{Fold, Index, Suggester, SuggesterReader};
 

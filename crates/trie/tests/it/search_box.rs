@@ -104,7 +104,7 @@ fn share_found(queries: &[(u64, String)], suggest: impl Fn(&str) -> Vec<u64>) ->
 }
 
 #[test]
-fn a_name_is_found_by_a_misspelling_of_one_of_its_later_words() {
+fn a_name_is_usually_found_by_a_misspelling_of_a_rare_later_word() {
     let seed = test_support::seed();
     let mut random = Rng::with_seed(seed);
 
@@ -128,7 +128,7 @@ fn a_name_is_found_by_a_misspelling_of_one_of_its_later_words() {
 }
 
 #[test]
-fn a_name_is_found_by_a_prefix_of_its_first_word_plus_a_later_word() {
+fn a_name_is_usually_found_by_a_prefix_of_its_first_word_plus_a_rare_later_word() {
     let seed = test_support::seed();
     let mut random = Rng::with_seed(seed);
 

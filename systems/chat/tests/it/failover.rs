@@ -111,8 +111,9 @@ async fn clients_are_told_to_reload_after_a_failover_loses_commits() {
         }
 
         if has_jumped {
-            // Wait for the node's next check for lost commits, which runs every second. After the
-            // check, the node keeps watching only the 64 messages with the newest timestamps.
+            // Wait for the node's next check for lost commits, which runs every second. The check
+            // discards witnesses with older timestamps, but it must keep the messages that the node
+            // has just committed.
             tokio::time::sleep(Duration::from_millis(1200)).await;
         }
 

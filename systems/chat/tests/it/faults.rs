@@ -22,7 +22,7 @@ const WRITERS: usize = 20;
 struct Writer {
     user: User,
     id: String,
-    /// The conversation's epoch at the start of the test, which a client sends to resume after a
+    /// The database's epoch at the start of the test, which a client sends to resume after a
     /// reconnect. A crash loses no commits, so resuming with this epoch must always succeed.
     epoch: serde_json::Value,
     progress: Arc<Progress>,

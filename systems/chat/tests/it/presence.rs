@@ -53,7 +53,7 @@ async fn a_user_is_online_until_the_last_socket_ends() {
 /// Sockets open and break in bursts on all nodes, and nodes restart. Afterward, each node must show
 /// exactly the users who still have an open socket.
 #[tokio::test]
-async fn all_nodes_agree_on_presence_after_any_changes() {
+async fn all_nodes_agree_on_presence_after_random_changes() {
     let mut random = random();
     let data = Data::new();
     let mut nodes = start_cluster(&data);

@@ -42,7 +42,8 @@ pub enum AccountError {
     /// token.
     #[error("This token cannot create other tokens. Use the password.")]
     DerivedToken,
-    /// The database is not available, or too many password checks are queued.
+    /// The server cannot do the work, for example because the database is not available, or too
+    /// many password checks are queued.
     #[error("cannot check or change an account: {}", .0.detail)]
     Unavailable(Problem),
 }

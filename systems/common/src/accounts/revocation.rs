@@ -38,7 +38,7 @@ impl Rechecks {
     }
 }
 
-// All of these methods fail if the database is not available.
+// The methods that return a `Result` fail if the database is not available.
 #[allow(clippy::missing_errors_doc)]
 impl Accounts {
     /// Revokes a token, and the tokens that were created with it.

@@ -24,8 +24,8 @@ use crate::{ClientInfo, JsonBody, arcade, disk};
 /// How long a browser stays signed in.
 const SESSION: Duration = Duration::from_secs(30 * 24 * 3600);
 
-/// The rate limit cost of a request that writes (`WRITE`), and of one that also hashes a password
-/// (`HASH`).
+/// The rate limit costs: `WRITE` for an ordinary write, and `HASH` for each password that a sign-in
+/// or a password change has to hash.
 const WRITE: u32 = 5;
 const HASH: u32 = 20;
 

@@ -84,8 +84,8 @@ struct TokenRow {
 }
 db::from_row!(TokenRow { name, role, generation, purpose, expires, parent });
 
-// All of these methods fail if the database is not available. They fail with `Unauthorized` if the
-// credentials that you pass have been revoked.
+// These methods fail if the database is not available. Those that issue a token or a code fail with
+// `Unauthorized` if the account's tokens were all revoked after it was authenticated.
 #[allow(clippy::missing_errors_doc)]
 impl Accounts {
     /// Returns a new token for an account. If the account was authenticated with a token or a

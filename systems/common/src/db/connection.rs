@@ -72,8 +72,8 @@ impl Statement {
         self.starts_with(&["select", "with", "explain"]) && !tokens(&self.text).any(writes)
     }
 
-    /// Returns `true` for `vacuum` and `pragma` statements, which have to run outside a transaction
-    /// in SQLite.
+    /// Returns `true` for `vacuum` and `pragma` statements. SQLite cannot run `vacuum` and some
+    /// pragmas inside a transaction.
     pub(super) fn is_maintenance(&self) -> bool {
         self.starts_with(&["vacuum", "pragma"])
     }
@@ -99,8 +99,9 @@ pub(super) struct Connector {
     /// The breaker only records connection attempts, not statements, so that one client's slow
     /// statements cannot open it.
     breaker: CircuitBreaker,
-    /// Incremented when a connection breaks. Connections of older generations have most likely
-    /// broken too, as in a failover, so they are closed rather than left to time out one by one.
+    /// Incremented when a connection is lost or stops responding. Connections of older generations
+    /// have most likely broken too, as in a failover, so they are closed rather than left to time
+    /// out one by one.
     generation: AtomicU64,
 }
 

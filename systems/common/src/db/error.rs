@@ -60,7 +60,7 @@ impl DbError {
     }
 
     /// Returns whether the database has rejected a write because of one of its values, for example
-    /// for violating a constraint. Such a write can never succeed.
+    /// for violating a constraint. Retrying such a write does not help.
     ///
     /// This is false for other [`Invalid`](Self::Invalid) errors, such as a missing table or a
     /// wrong password, because the write can succeed once an operator has fixed the cause.

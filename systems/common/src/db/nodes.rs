@@ -67,8 +67,8 @@ async fn keep(claim: Claim, pool: Arc<Pool>, health: Arc<Health>, has_redis: boo
         }
         drop(claim.take());
 
-        // After an error, we do not know whether another node has the lock, so leave the
-        // `displaced` flag as it is, and try again.
+        // After an error, we do not know whether another node has the lock, so leave `is_displaced`
+        // as it is, and try again.
         if let Ok(new) = try_claim(&pool, has_redis).await {
             claim = new;
             let was_displaced = health.set_displaced(claim.is_none());

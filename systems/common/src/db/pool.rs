@@ -34,7 +34,7 @@ pub(super) struct Pool {
     idle: Mutex<Vec<Connection>>,
     returned: Notify,
     /// The time until which the pool assumes that the server is at its connection limit, and opens
-    /// no connection.
+    /// no connection for requests.
     full_until: Mutex<Instant>,
     /// The queue for connections while the server is full. Whoever holds this lock gets the next
     /// connection, and tokio grants the lock in the order of arrival.

@@ -6,9 +6,9 @@
 //! of the total cost, a new owner's jobs overtake the backlog of others, and an expensive job
 //! starts once the queue has done an equal amount of other work.
 //!
-//! Turns are only assigned while there is a backlog. They are negative numbers, so that a single
-//! index sorts the jobs that have a turn first, and the others by their due time. Without a
-//! backlog, leasing therefore takes just one statement.
+//! Turns are only assigned while there is a backlog, or if `max_per_owner` is set. Otherwise,
+//! leasing takes just one statement. This works because turns are negative numbers, so a single
+//! index sorts the jobs that have a turn first, and the others by their due time.
 
 use std::sync::Arc;
 use std::time::Duration;

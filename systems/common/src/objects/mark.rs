@@ -82,8 +82,8 @@ impl Owner {
 }
 
 /// Clears the owner in a copied objects directory, so that the database that is restored with it
-/// becomes the owner. A backup calls this for each directory that it has copied. Does nothing if
-/// the directory has no mark.
+/// becomes the owner. A backup calls this after it has copied the objects. Does nothing if the
+/// directory has no mark.
 ///
 /// # Errors
 ///

@@ -44,7 +44,7 @@ async fn call(objects: &Objects, operation: usize) -> Result<()> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn each_operation_times_out_if_the_response_or_its_body_stalls() {
+async fn reads_writes_and_deletions_time_out_if_the_response_or_its_body_stalls() {
     let body = ThrottleConfig {
         wait_get_per_byte: FOREVER,
         wait_list_per_entry: FOREVER,

@@ -235,7 +235,7 @@ async fn prove_bob(accounts: &Accounts, password: &str) -> (Vec<Account>, Vec<St
 }
 
 #[tokio::test]
-async fn every_kind_of_revocation_invalidates_all_derived_credentials_on_all_nodes() {
+async fn account_wide_revocations_invalidate_all_derived_credentials_on_all_nodes() {
     let first = System::start().await;
     let second = System::start_node(first.data.clone(), ServerOptions::unlimited()).await;
     let here = &first.accounts;
@@ -441,9 +441,9 @@ async fn password_guessing_cannot_lock_out_a_known_browser_or_network() {
     let attack = stream::iter(0..).for_each_concurrent(104, guess);
 
     let owner = async {
-        // Once the account is locked for strangers, also use up the guesses of the network
-        // 203.0.113.1. A browser with a device cookie must still be able to sign in from there, and
-        // so must a client on 192.0.2.1, where the owner has signed in before.
+        // Once the account is locked for strangers, also use up the 10 guesses that 203.0.113.1 has
+        // for this account. A browser with a device cookie must still be able to sign in from
+        // there, and so must a client on 192.0.2.1, where the owner has signed in before.
         is_locked.notified().await;
         let wrong = (0..12).map(|number| format!("wrong {number}"));
         join_all(wrong.map(async |wrong| system.sign_in("203.0.113.1", "", &wrong).await)).await;
@@ -459,7 +459,7 @@ async fn password_guessing_cannot_lock_out_a_known_browser_or_network() {
 }
 
 #[tokio::test]
-async fn all_tokens_of_an_account_share_one_rate_limit_and_services_get_a_higher_one() {
+async fn verified_tokens_of_an_account_share_one_rate_limit_and_services_get_a_higher_one() {
     let limits = ServerOptions { client_rate: "3/day".parse().unwrap(), ..Default::default() };
     let system = System::start_node(Data::new(), limits).await;
     system.accounts.add("shop", Role::Service, None).await.unwrap();

@@ -1,4 +1,4 @@
-//! Tests of the data layer. With `.ci/with-servers`, they use PostgreSQL.
+//! Tests of the data layer. With `.ci/with-servers`, most of them use PostgreSQL.
 
 mod batches;
 mod deadlines;

@@ -1,5 +1,5 @@
-//! Tests that one client cannot use up the capacity that the server keeps for other clients,
-//! whatever it sends and whichever route it uses.
+//! Tests the server's limits, which keep one client from using up the capacity that other clients
+//! need.
 
 use std::net::SocketAddr;
 use std::sync::Arc;

@@ -103,7 +103,7 @@ proptest! {
         prop_assert_eq!(matches(&pattern, &path), model(&pattern, &path));
     }
 
-    /// This is the same check as in the `paths` fuzz target.
+    /// The `paths` fuzz target makes similar checks.
     #[test]
     fn parsing_never_panics_and_every_pattern_matches_itself(
         text in "\\PC{0,20}|(/[a*{}%/?é]{0,4}){0,4}",

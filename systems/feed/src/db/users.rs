@@ -14,7 +14,7 @@ pub(crate) struct Totals {
 
 db::from_row!(Totals { users, posts });
 
-/// The offset and the size of a page of results, for lists that are not sorted by id.
+/// The offset and the size of a page of results, for lists that are not paged with a cursor.
 #[derive(Clone, Copy)]
 pub(crate) struct Range {
     pub(crate) offset: u16,

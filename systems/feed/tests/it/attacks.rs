@@ -8,7 +8,7 @@ use testing::{Program, answer, eventually, ok};
 use crate::support::{EMPTY, HTTP, IMAGE, Site, User, id, ids};
 
 #[tokio::test]
-async fn users_cannot_act_as_another_user() {
+async fn ordinary_users_cannot_act_as_another_user() {
     let site = Site::start(EMPTY).await;
     let ada = site.user("ada").await;
     let bob = site.user("bob").await;
@@ -159,7 +159,7 @@ async fn huge_posts_keep_responses_bounded_and_leave_no_gaps_in_paging() {
 }
 
 #[tokio::test]
-async fn one_author_cannot_fill_a_thread() {
+async fn one_authors_600_replies_do_not_crowd_another_reply_out_of_a_thread() {
     let site = Site::start(EMPTY).await;
     let ada = site.user("ada").await;
     let bot = site.user("bot").await;

@@ -1,5 +1,5 @@
-//! The integration tests of `feed`. When run through `.ci/with-servers`, they use two nodes with
-//! PostgreSQL, Redis, and S3.
+//! The integration tests of `feed`. When run through `.ci/with-servers`, most of them use two nodes
+//! with PostgreSQL, Redis, and S3.
 
 mod attacks;
 mod clients;

@@ -123,9 +123,9 @@ impl Bench {
     }
 }
 
-/// Measures the write throughput, which is limited because all writes take an id from the same row.
-/// With `--pull-from 0`, posts are not copied into followers' timelines, so no fan-out competes
-/// with the writes.
+/// Measures the write throughput, which is limited because new likes and posts all take an id from
+/// the same row. With `--pull-from 0`, posts are not copied into followers' timelines, so no
+/// fan-out competes with the writes.
 #[tokio::test]
 async fn measures_likes_and_posts_per_second() {
     if !is_long() {

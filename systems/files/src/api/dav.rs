@@ -1,8 +1,8 @@
 //! WebDAV, with compliance classes 1, 2, and 3 of RFC 4918.
 //!
-//! Each request that changes something runs as one transaction, which also checks the request's
-//! conditions and locks. That is why we do not use a WebDAV library: it would copy and delete a
-//! folder entry by entry, and run the checks before the change instead of atomically with it.
+//! A request changes the file tree in one transaction, which also checks the request's conditions
+//! and locks. That is why we do not use a WebDAV library: it would copy and delete a folder entry
+//! by entry, and run the checks before the change instead of atomically with it.
 
 mod headers;
 mod locks;

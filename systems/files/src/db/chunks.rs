@@ -49,8 +49,8 @@ pub(crate) async fn exists(tx: &mut TreeTx, hash: &Hash) -> Result<bool> {
 /// Returns the chunks among `hashes` that a new file version can safely use without a new upload.
 ///
 /// After a database backup is restored, a chunk that no version uses may have a row although its
-/// object has been deleted. So such a chunk is usable only if it has not expired, and was stored or
-/// confirmed since the last restore (in the current `epoch`).
+/// object has been deleted. So unless it is stored inline, such a chunk is usable only if it has
+/// not expired, and was stored or confirmed since the last restore (in the current `epoch`).
 pub(crate) async fn usable(tx: &mut TreeTx, hashes: &[Hash]) -> Result<Vec<Status>> {
     let select = sql!(
         concat!(

@@ -6,7 +6,7 @@ use super::{Result, TreeTx};
 use crate::hash::Hash;
 use crate::ids::{Owner, UploadId};
 
-/// The maximum number of holds that one transaction deletes.
+/// The maximum number of chunks whose holds one transaction deletes.
 const BATCH: usize = 5000;
 
 /// The holds to [`delete`].
@@ -56,7 +56,7 @@ pub(crate) async fn settle(tx: &mut TreeTx, upload: &UploadId, hashes: &[Hash]) 
     tx.execute(delete).await.map(drop)
 }
 
-/// Deletes up to `BATCH` holds, and returns the hashes of the chunks that they held.
+/// Deletes the selected holds on up to `BATCH` chunks, and returns the hashes of those chunks.
 pub(crate) async fn delete(tx: &mut TreeTx, holds: Holds<'_>) -> Result<Vec<Hash>> {
     macro_rules! delete_where {
         ($condition:literal) => {

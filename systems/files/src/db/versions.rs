@@ -1,4 +1,4 @@
-//! One row for each change to a path. This table is both the history and the change log from which
+//! One row for each version of a path. This table is both the history and the change log from which
 //! devices sync.
 
 use common::db::{self, Db, sql};
@@ -10,7 +10,7 @@ use crate::ids::{Owner, Version};
 use crate::path::FilePath;
 use crate::quota::{PATH_STEP, ROW};
 
-/// The number of versions that one read returns, and that one transaction purges.
+/// The maximum number of versions that [`before`], [`after`], and [`purgeable`] return.
 const PAGE: usize = 100;
 
 macro_rules! columns {

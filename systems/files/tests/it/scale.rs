@@ -209,7 +209,7 @@ async fn a_small_upload_takes_one_transaction_with_few_statements() {
     assert_eq!(fewest, 9);
 }
 
-/// Four uploads share 300 kbit/s, so they take longer than any of the server's timeouts.
+/// Four uploads share 300 kbit/s, so they take far longer than the server's 30 s request timeout.
 #[tokio::test]
 async fn uploads_finish_on_a_slow_connection() {
     if !is_long() {

@@ -44,8 +44,8 @@ impl UploadProgress {
     /// Once the time is up, returns a timeout error. The error blames the client if the upload is
     /// stalled, and the upstream otherwise.
     ///
-    /// The time counts from when the latest part of the body arrived, or from `start` if no part
-    /// has arrived.
+    /// The time counts from when the latest part of the body was received or passed on, or from
+    /// `start` if there has been none.
     pub(crate) fn time_left(
         &self,
         start: Instant,

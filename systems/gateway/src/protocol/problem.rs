@@ -1,4 +1,5 @@
-//! The gateway's own error responses, as problem details (RFC 9457). Each cause has its own type.
+//! The gateway's own error responses, as problem details (RFC 9457). Their `type` field names the
+//! kind of error.
 
 use bytes::Bytes;
 use http::header::{RETRY_AFTER, WWW_AUTHENTICATE};
@@ -140,8 +141,8 @@ impl Problem {
         if let Self::Guessing { seconds } = self {
             response.headers_mut().insert(RETRY_AFTER, seconds.into());
         }
-        // By default, suggest a retry after one second. For `RateLimited`, the rate limiter sets
-        // `Retry-After` itself.
+        // With status 429 or 503, suggest a retry after one second by default. For `RateLimited`,
+        // the rate limiter sets `Retry-After` itself.
         if matches!(status.as_u16(), 429 | 503) && self != Self::RateLimited {
             response.headers_mut().entry(RETRY_AFTER).or_insert(1.into());
         }

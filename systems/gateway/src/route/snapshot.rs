@@ -1,6 +1,6 @@
 //! The routes, clusters, and other request-handling state that are built from one version of the
-//! configuration. A snapshot is validated and replaced as a whole, so that no request sees a
-//! mixture of two configurations.
+//! configuration. A snapshot is validated and replaced as a whole, so that a request never sees the
+//! routes of one version with the clusters of another.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

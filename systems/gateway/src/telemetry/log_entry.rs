@@ -33,9 +33,9 @@ pub(crate) struct LogEntry {
     pub(crate) status: u16,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) grpc_status: Option<u8>,
-    /// The name of the problem, if there was one: the gateway answered with an error of its own,
-    /// the response is incomplete, or a response with status 200 ended with a gRPC status that
-    /// reports a server failure.
+    /// The name of the problem, if there was one. For example, the gateway answered with an error
+    /// of its own, the client left before the response, the response is incomplete, or its gRPC
+    /// status reports a server failure.
     pub(crate) problem: Option<&'static str>,
     pub(crate) reason: Option<String>,
     /// Whether the gateway itself has rejected the request with a 4xx status.

@@ -1,5 +1,5 @@
-//! Warnings that clients can cause. Each cause gets at most one line per second, so that an outage
-//! does not flood the log.
+//! Warnings that clients can cause. Each cause gets at most one line per second and upstream, so
+//! that an outage does not flood the log.
 
 use std::fmt::Display;
 use std::net::IpAddr;

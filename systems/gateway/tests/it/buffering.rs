@@ -282,7 +282,7 @@ async fn start(options: &str) -> (Gateway, Upstream) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn slow_clients_never_keep_the_server_waiting() {
+async fn slow_clients_do_not_keep_the_server_waiting_if_their_bodies_fit_the_buffers() {
     let (gateway, server) = start("").await;
     for case in cases(&SIZES, 60) {
         let earlier = server.requests();

@@ -20,7 +20,7 @@ fn browser() -> Option<PathBuf> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_browser_shows_live_metrics_of_every_upstream() {
+async fn a_browser_shows_live_upstream_metrics() {
     let browser = browser();
     testing::require(browser.is_some(), "chromium is not installed");
     let Some(browser) = browser else { return };

@@ -181,8 +181,8 @@ async fn the_last_healthy_servers_outlive_their_leases() {
     drop(c);
     until("`c` is gone", async || ids(gateway).await == ["default.a", "default.b"]).await;
 
-    // Resume renewals for `a` only. Once `a` has a valid lease again, the gateway no longer needs
-    // `b`, and removes it.
+    // Resume renewals for `a` only. Once `a` has been renewing for long enough to take over, the
+    // gateway removes `b`.
     until("`b` is gone", async || {
         assert_eq!(register(gateway, "a", a.address.port()).await, 204);
         ids(gateway).await == ["default.a"]

@@ -124,7 +124,7 @@ async fn latency(proxy: SocketAddr) -> Duration {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn slow_clients_delay_other_clients_no_more_behind_the_gateway_than_behind_nginx() {
+async fn with_slow_clients_the_latency_of_other_clients_is_close_to_that_behind_nginx() {
     if !has_python(&["flask", "gunicorn"]) || !installed("nginx") {
         return;
     }

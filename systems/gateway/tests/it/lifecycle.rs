@@ -224,7 +224,7 @@ async fn the_error_for_an_address_in_use_names_the_address_and_its_option() {
     assert!(error.contains("`console.listen`"), "{error}");
 }
 
-/// The smallest valid configuration, which has just one upstream.
+/// A minimal valid configuration, which has just one upstream.
 pub(crate) const UPSTREAM: &str = "[[upstream]]\nid = \"a\"\nurl = \"http://127.0.0.1:9000\"\n";
 
 /// Asserts that a configuration is rejected with an error that points at `line` and contains `key`

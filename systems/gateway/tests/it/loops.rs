@@ -18,7 +18,7 @@ async fn a_server_cannot_register_one_of_the_gateways_own_ports() {
 }
 
 #[tokio::test]
-async fn the_gateways_own_address_is_rejected_as_an_upstream_in_any_spelling() {
+async fn the_gateways_own_address_is_rejected_as_an_upstream_in_several_spellings() {
     let configured = Configured::start(&config(OPEN, &[])).await;
     let port = configured.gateway.address().port();
 

@@ -246,7 +246,7 @@ async fn a_new_upstream_that_is_down_becomes_unhealthy() {
 }
 
 #[tokio::test]
-async fn a_reload_changes_the_timeouts() {
+async fn a_reload_changes_the_response_timeout() {
     let server = Upstream::start(|_| std::future::pending()).await;
     let configured = Configured::start(&config(NO_LIMIT, &[&server])).await;
     let options = format!("{NO_LIMIT}\ntimeouts.response = \"50ms\"");

@@ -45,7 +45,7 @@ async fn a_client_whose_requests_fail_does_not_stop_the_service_for_others() {
 }
 
 #[tokio::test]
-async fn a_client_cannot_get_an_upstream_ejected_by_targeting_it_with_a_cookie() {
+async fn a_short_burst_of_failures_with_one_sticky_cookie_does_not_eject_the_upstream() {
     let a = with_broken_path().await;
     let b = with_broken_path().await;
     let gateway = gateway("[balance]\ncookie = 'server'\n", &[a.address, b.address]).await;
@@ -284,7 +284,7 @@ async fn a_retry_that_times_out_returns_504_instead_of_the_first_attempts_502() 
 }
 
 #[tokio::test]
-async fn each_kind_of_upstream_failure_has_its_own_problem_type() {
+async fn connect_failures_invalid_responses_and_timeouts_have_different_problem_types() {
     let silent = Upstream::start(|_| async { std::future::pending().await }).await;
     let rude = Upstream::raw("what?\r\n\r\n").await;
     let options = format!("{ONLY_CALLS}[timeouts]\nresponse = \"100ms\"\n");

@@ -103,7 +103,7 @@ async fn a_canary_cluster_gets_exactly_its_configured_share_of_requests() {
 }
 
 #[tokio::test]
-async fn a_canary_without_healthy_upstreams_gets_no_requests() {
+async fn a_canary_whose_only_upstream_is_draining_gets_no_requests() {
     let stable = Upstream::named("stable").await;
     let canary = Upstream::named("canary").await;
     let options = "[balance]\ncookie = \"server\"\n\
@@ -127,7 +127,7 @@ async fn a_canary_without_healthy_upstreams_gets_no_requests() {
 }
 
 #[tokio::test]
-async fn a_cluster_whose_only_reachable_upstream_is_draining_gets_no_requests() {
+async fn traffic_leaves_a_cluster_whose_only_reachable_upstream_is_draining() {
     let stable = Upstream::named("stable").await;
     let drained = Upstream::named("drained").await;
     let options = "[[route]]\nname = \"all\"\nto = { stable = 5, canary = 95 }\n";
@@ -393,7 +393,7 @@ async fn a_standby_upstream_takes_over_when_the_primary_is_down() {
 }
 
 #[tokio::test]
-async fn hashing_the_client_address_sends_each_client_to_the_same_upstream() {
+async fn hashing_the_client_address_keeps_each_client_on_one_upstream() {
     let a = Upstream::named("a").await;
     let b = Upstream::named("b").await;
     let options = "[balance]\nhash = 'client'\n[client]\ntrusted_proxies = ['127.0.0.1/32']";

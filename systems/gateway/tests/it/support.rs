@@ -85,7 +85,7 @@ impl Upstream {
         Self { address, requests, task }
     }
 
-    /// Starts a server that always responds with this text.
+    /// Starts a server that responds with this text to all requests except health checks.
     pub(crate) async fn named(name: &'static str) -> Self {
         Self::start(move |_| async move { text(name) }).await
     }
@@ -123,8 +123,8 @@ pub(crate) fn closed_port() -> SocketAddr {
 }
 
 /// Returns a free address for a server that starts later. `host` is the last byte of a loopback
-/// address. Each test passes a different `host`, so that no other test takes the port before the
-/// server starts.
+/// address. Tests that can run at the same time pass different values, so that they do not take
+/// each other's ports before their servers start.
 pub(crate) fn free_address(host: u8) -> SocketAddr {
     let any = SocketAddr::from(([127, 0, 21, host], 0));
     std::net::TcpListener::bind(any).unwrap().local_addr().unwrap()

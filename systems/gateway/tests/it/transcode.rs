@@ -207,7 +207,7 @@ async fn a_json_body_sets_the_whole_grpc_message_or_one_field() {
 }
 
 #[tokio::test]
-async fn an_invalid_request_gets_a_400_that_names_the_bad_field_and_reaches_no_server() {
+async fn a_request_with_an_invalid_field_gets_a_400_that_names_it_and_reaches_no_server() {
     let Some(echo) = Echo::start("", "").await else { return };
 
     for (line, field) in [

@@ -1,5 +1,5 @@
-//! The connection of a Redis client. Pipelined commands run concurrently, unless they use the same
-//! keys.
+//! The connection of a Redis client. Pipelined commands run concurrently where that is safe, as
+//! decided by `batch_size`.
 
 use std::collections::HashSet;
 use std::io;

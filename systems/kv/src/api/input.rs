@@ -21,8 +21,8 @@ const MAX_COMMANDS: usize = 64;
 /// The maximum size of one read. A command of at least this length counts as large.
 const CHUNK: usize = 32 << 10;
 
-/// The length at which a command counts as huge, and needs a second permit. Only a command with
-/// several values can be this long.
+/// The length at which a command counts as huge, and needs a second permit. A `SET` stays below
+/// this length, even with the longest allowed key and value.
 const HUGE: usize = 2 << 20;
 
 /// The time in which the rest of a large command must arrive.

@@ -1,5 +1,5 @@
-//! Limits each client to a *share* of a node's work and memory. All connections from one network
-//! (an IPv4 address or an IPv6 prefix) count as one client.
+//! Limits each client to a *share* of a node's work and memory. Connections from the same network
+//! (an IPv4 address or an IPv6 prefix) normally count as one client.
 //!
 //! The Redis protocol has no reply for "too many requests". So a client that has used up its share
 //! waits (backpressure), while others continue.

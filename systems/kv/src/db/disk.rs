@@ -50,8 +50,8 @@ const SEAL: &str = "seal";
 /// reserved disk space (`Disk::reserve`) must have room for several memtables.
 const MEMTABLE_BYTES: u64 = 16 << 20;
 
-/// The free space that a commit needs in addition to its records. The space is checked before each
-/// commit, because after one failed write, the engine rejects all further writes.
+/// The free space that a commit needs in addition to its records. A node checks the space before it
+/// commits, because after one failed write, the engine rejects all further writes.
 const HEADROOM: u64 = 1 << 20;
 
 /// The maximum length of a key that is stored without being shortened.

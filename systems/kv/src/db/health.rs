@@ -19,8 +19,8 @@ pub(crate) const DISK_TIMEOUT: Duration = Duration::from_secs(5);
 #[serde(rename_all = "snake_case")]
 pub(crate) enum DiskState {
     Ok,
-    /// The free space has fallen below the minimum that the node keeps in reserve. Reads,
-    /// deletions, and repairs still work.
+    /// The free space has fallen below the minimum that the node keeps in reserve. Reads still
+    /// work, and so do deletions and repairs as long as enough of the reserve is left.
     Full,
     /// A write has not returned within [`DISK_TIMEOUT`].
     Hung,

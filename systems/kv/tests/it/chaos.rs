@@ -248,7 +248,7 @@ async fn overwrite_shared_keys(stranger: &Stranger) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn histories_are_linearizable_and_commands_succeed_soon_after_each_repair() {
+async fn histories_are_linearizable_and_commands_succeed_soon_after_a_repair() {
     let Some(mut lab) = Lab::start(5, &[]).await else { return };
     let length = Duration::from_secs(if is_long() { 600 } else { 0 });
     let seed = testing::seed();

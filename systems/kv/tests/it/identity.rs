@@ -31,7 +31,8 @@ async fn another_cluster_at_a_dead_nodes_address_is_not_treated_as_a_member() {
     expect_keys(1, Some("ours")).await;
 
     // Pass addresses that belong to two different clusters. A joining node must not guess which one
-    // is meant, and an admin command must use the one that `--cluster` names.
+    // is meant, and an admin command must reject a node that is not in the cluster that `--cluster`
+    // names.
     let id = lab.status(1).await["cluster"].as_str().unwrap().to_owned();
     let join = format!(
         "--node {} --resp 0.0.0.0:7600 --join {},{}",

@@ -1,4 +1,4 @@
-//! The integration tests of the key-value store. All of them use real processes and real
+//! The integration tests of the key-value store. They run the nodes as real processes, and use real
 //! connections.
 
 mod chaos;

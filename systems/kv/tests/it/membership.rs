@@ -14,8 +14,8 @@ fn key_count() -> usize {
     if is_long() { 250_000 } else { 2_000 }
 }
 
-/// Reads all keys repeatedly, and writes some of them. Panics if a key is unavailable. Returns the
-/// number of operations.
+/// Cycles through the keys until `stop` is set, reading them and writing some of them. Panics if a
+/// key is unavailable. Returns the number of reads.
 async fn use_all_keys(address: String, stop: Arc<AtomicBool>) -> usize {
     let mut client = connect(&address).await.unwrap();
     let mut operations = 0;

@@ -57,7 +57,7 @@ async fn commands_and_patterns_give_the_same_answers_as_redis() {
 }
 
 #[tokio::test]
-async fn multi_select_and_auth_commands_are_refused_and_change_nothing() {
+async fn transactions_other_databases_and_passwords_are_refused_and_change_nothing() {
     let cluster = Cluster::start().await;
     let mut client = cluster.connect(0).await.unwrap();
     for end in ["EXEC", "DISCARD"] {

@@ -49,8 +49,8 @@ pub(crate) struct Candidate {
     pub(crate) settings: Settings,
     pub(crate) mode: Mode,
     pub(crate) is_expired: bool,
-    /// For a push message, how many push messages the user has received in the last hour, up to
-    /// 1,000.
+    /// For a push message, how many of the user's messages have counted against the push rate limit
+    /// within the last `TABLE_WINDOW`, up to 1,000.
     pub(crate) recent_pushes: u32,
 }
 

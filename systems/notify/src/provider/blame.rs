@@ -2,8 +2,9 @@
 //!
 //! A single response does not reveal that. A provider may return 500 or hang for one broken device,
 //! and that device's user can trigger any number of messages. An outage, however, hits many
-//! recipients. So only the first failure of each recipient counts for the circuit breaker, until
-//! five recipients have failed with no success in between. From then on, all failures count.
+//! recipients. So after one failure of a recipient has counted for the circuit breaker, that
+//! recipient's further failures are ignored for a while. Once five recipients have failed with no
+//! success in between, all failures count.
 
 use std::collections::{HashMap, HashSet};
 use std::time::Duration;
@@ -28,9 +29,9 @@ const MEMORY: Duration = Duration::from_secs(60);
 
 /// The number of recipients that must fail with no success in between before every failure counts.
 ///
-/// The breaker opens only if failures keep coming for a whole second. Without this rule, the
-/// breaker would stay closed if all recipients had their one counted failure in the same short
-/// burst.
+/// By default, the breaker opens only if failures keep coming for a whole second. Without this
+/// rule, the breaker would stay closed if all recipients had their one counted failure in the same
+/// short burst.
 const OUTAGE: usize = 5;
 
 pub(super) struct Blame {

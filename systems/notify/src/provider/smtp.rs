@@ -34,8 +34,9 @@ const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(600);
 /// some do so silently.
 const MAX_IDLE: Duration = Duration::from_secs(30);
 
-/// The enhanced status codes (RFC 3463, RFC 7505) which mean that an address does not exist. A bare
-/// 550 is not enough, because it can also mean that the server rejects us as a sender.
+/// The enhanced status codes (RFC 3463, RFC 7505) which mean that an address does not exist or
+/// cannot receive mail. A bare 550 is not enough, because it can also mean that the server rejects
+/// us as a sender.
 const BOUNCES: [&str; 6] = ["5.1.1", "5.1.2", "5.1.3", "5.1.6", "5.1.10", "5.2.1"];
 
 pub(super) struct Smtp {

@@ -33,8 +33,9 @@ impl System for Notify {
             // of four.
             .options(&["--events-per-hour", "200"])
             .quota(4_000_000)
-            // A database statement times out after 15 s, and a request after 30 s. Use a deadline
-            // between the two, so that the suite notices a statement that lacks its own timeout.
+            // A query can wait 10 s for a connection and then run for 5 s, and a request times out
+            // after 30 s. Use a deadline between 15 s and 30 s, so that the suite notices a
+            // statement that lacks its own timeout.
             .deadline(Duration::from_secs(20))
             .lease(Duration::from_secs(15))
             .readme_setup(concat!("cp '", env!("CARGO_MANIFEST_DIR"), "/providers.toml' ."))

@@ -1,4 +1,4 @@
-//! Crashes, wrong clocks, backups, and full disks lose nothing that was acknowledged.
+//! Tests what happens to accepted events after crashes, clock jumps, restores, and full disks.
 
 use std::cell::RefCell;
 use std::collections::HashSet;

@@ -39,7 +39,7 @@ const BREAKERS: [&str; 3] = [
     "breaker = { min_calls = 2, open_for = '1h' }",
 ];
 
-/// The number of messages to Eve. There are enough to occupy all workers of a queue.
+/// The number of messages to Eve, which is more than one node has workers for a queue.
 const FLOOD: usize = 50;
 
 /// The number of messages to the other users.

@@ -258,7 +258,7 @@ async fn a_backlog_of_mails_delays_neither_urgent_messages_nor_other_users() {
     }
 
     // Another user's mail must overtake the backlog. If mails were sent in order of arrival, this
-    // one would wait for minutes.
+    // one would have to wait for the whole backlog.
     let others = system.add_users(1).await;
     let start = Instant::now();
     system.send_to(&others, "mail", 3, 0..1).await;

@@ -77,7 +77,7 @@ async fn an_event_takes_at_most_15_round_trips_to_postgres() {
 }
 
 #[tokio::test]
-async fn idle_streams_cause_no_queries() {
+async fn idle_streams_cause_few_queries() {
     // With `VOUSSOIR_LONG=1`, wait 30 s, which is enough for the streams to recheck their
     // credentials and send a keepalive.
     let (count, seconds, most) = if is_long() { (2000, 30, 40.0) } else { (150, 3, 100.0) };

@@ -178,8 +178,8 @@ async fn a_reader_that_reconnects_gets_each_message_once_and_in_order() {
     }
 
     join_all(scenes.into_iter().map(async |(scene, mut random)| {
-        // Write half of the messages first, so that the reader starts with a backlog of several
-        // pages. Three writers add the rest while the reader keeps reconnecting.
+        // Write half of the messages first, so that the reader starts with a backlog. Three writers
+        // add the rest while the reader keeps reconnecting.
         write(&scene, 0..count / 2, random.fork()).await;
         let writers = (0..3)
             .map(|writer| write(&scene, (count / 2 + writer..count).step_by(3), random.fork()));

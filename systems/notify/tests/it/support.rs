@@ -209,7 +209,7 @@ impl System {
         Db::open(&self.data.store("notify"), &[]).await.unwrap()
     }
 
-    /// Waits until no job is left, so that nothing more can arrive.
+    /// Waits until no job other than dead letters is left, so that nothing more can arrive.
     pub(crate) async fn settle(&self) {
         let db = self.db().await;
         let has_jobs = || db.one::<bool>(sql!("select exists(select 1 from jobs where dead = 0)"));

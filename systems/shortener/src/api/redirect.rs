@@ -117,8 +117,8 @@ async fn qr_code(app: &App, url: String) -> Result<Response> {
     Ok((headers, svg).into_response())
 }
 
-/// Responds to a visit that finds no usable link. Browsers get an HTML page, because they would
-/// display problem details as raw JSON.
+/// Responds to a visit that finds no usable link, with the configured redirect or else an error.
+/// Browsers get the error as an HTML page, because they would display problem details as raw JSON.
 fn missing(app: &App, visit: &Visit, orphan: Orphan, status: StatusCode) -> Response {
     if let Some(redirect) = count_orphan(app, visit, orphan) {
         return redirect;

@@ -1,4 +1,4 @@
-//! The queries for single links. A link is a row in `urls`, plus its rows in `tags`.
+//! The queries for links, apart from searches. A link is a row in `urls`, plus its rows in `tags`.
 
 use common::db::{self, Db, FromRow, Json, Row, Sql, Tx, sql};
 

@@ -95,8 +95,8 @@ async fn upgrading_a_database_or_its_backup_keeps_links_and_reuses_no_code() {
     }
 }
 
-/// Resets the counter, so that the next node generates the earlier codes again. In production,
-/// codes only collide if they were generated with different secrets, which is too rare to test.
+/// Resets the counter, so that the next node generates the earlier codes again. Chance collisions
+/// between the codes of different secrets are too rare to test.
 async fn force_collisions(data: &Data) {
     database(data).await.execute(sql!("delete from ranges")).await.unwrap();
 }

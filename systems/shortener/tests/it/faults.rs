@@ -161,7 +161,7 @@ async fn clicks_survive_an_outage_of_the_database() {
     let db = database(&data).await;
 
     // Break only the `clicks` table. Each batch of clicks then fails after it has updated the
-    // counts. Unless the batch is rolled back, its retry counts the clicks twice.
+    // counts, and its retry must not count the clicks twice.
     db.execute(sql!("alter table clicks rename to lost")).await.unwrap();
     for _ in 0..30 {
         assert_eq!(open(&node, &code).await.0, 302);

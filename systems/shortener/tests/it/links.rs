@@ -66,8 +66,8 @@ async fn query_parameters_are_forwarded_but_never_override_the_targets_own() {
     let node = start(&Data::new(), &[]);
     let pay = code(&node, example("?sign=a%20b&pay_to=alice#top")).await;
 
-    // PHP, Express, or ASP.NET would read each of these spellings as `pay_to`. In `patterns`, `@`
-    // is replaced by each of the `names`.
+    // These spellings combine the variations that PHP, Express, or ASP.NET would read as `pay_to`.
+    // In `patterns`, `@` is replaced by each of the `names`.
     let names = ["pay_to", "PAY_TO", "pay_t%6F", "pay.to", "pay+to"];
     let patterns = ["@", "@[]", "@%5Bx%5D", "+@", "y=1;@", "@%00x", "[@]", "[@][x]"];
     let spellings = names.iter().flat_map(|name| patterns.map(|it| it.replace('@', name)));

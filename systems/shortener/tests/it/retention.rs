@@ -100,7 +100,7 @@ async fn max_public_links_holds_after_a_restart_and_exempts_the_team() {
 }
 
 #[tokio::test]
-async fn expired_anonymous_links_stop_counting_against_max_public_links() {
+async fn expired_anonymous_links_are_deleted_to_make_room_for_new_links() {
     let data = Data::new();
     let options = ["--max-public-links", "2"];
     let node = start(&data, &options);

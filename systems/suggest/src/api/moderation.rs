@@ -96,8 +96,8 @@ async fn rebuild(app: State<Arc<App>>) -> Answer {
     finish(&app, false).await
 }
 
-/// Responds to a command once this node has applied it, and the deleted text is gone from the
-/// database files.
+/// Responds to a command once this node has applied it. Also empties SQLite's write-ahead log,
+/// which could still contain deleted text.
 async fn finish(app: &App, is_changed: bool) -> Answer {
     let caught_up = app.refresh.catch_up().await;
     db::truncate_log(&app.db).await?;

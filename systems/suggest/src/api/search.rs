@@ -30,7 +30,8 @@ pub(super) struct Search {
     user: String,
 }
 
-/// Stores a search that the script reports. The user does not wait for the response.
+/// Stores a search that the script reports, unless the request looks automated. The user does not
+/// wait for the response.
 pub(super) async fn report(
     app: State<Arc<App>>,
     client: ClientInfo,

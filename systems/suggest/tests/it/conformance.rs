@@ -34,9 +34,9 @@ impl System for Suggest {
             // With `--min-users 1`, a single attacker can publish phrases, and the probe sees the
             // phrase that it has searched for.
             .options(&["--api-key", KEY, "--min-users", "1"])
-            // Database statements time out after 15 s, and the HTTP server after 30 s. Use a
-            // deadline between the two, so that a statement without a timeout fails the test before
-            // the server's timeout can hide the problem.
+            // A query can wait 10 s for a connection and then run for 5 s, and the HTTP server
+            // times out after 30 s. Use a deadline between 15 s and 30 s, so that a statement
+            // without a timeout fails the test before the server's timeout can hide the problem.
             .deadline(Duration::from_secs(20))
             .routes(conformance::monitoring_routes())
             .routes(public_routes())

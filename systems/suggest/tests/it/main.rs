@@ -16,13 +16,13 @@ use reqwest::{Client, RequestBuilder};
 use serde_json::{Value, json};
 use testing::{Data, Program, status};
 
-/// The API key of all nodes.
+/// The API key that the tests pass to their nodes.
 const KEY: &str = "a key for all tests";
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_suggest");
 
-/// The options of all nodes. They trust the `X-Forwarded-For` header, so that a test can act as
-/// many users.
+/// The options that `start` passes to each node. The node trusts the `X-Forwarded-For` header, so
+/// that a test can act as many users.
 const OPTIONS: [&str; 4] = ["--api-key", KEY, "--trust", "127.0.0.0/8"];
 
 fn start(data: &Data, options: &[&str]) -> Program {

@@ -38,7 +38,7 @@ async fn rare_searches_ip_addresses_and_cookies_are_not_stored_in_plain_text() {
 }
 
 #[tokio::test]
-async fn repeating_a_search_does_not_let_one_user_raise_a_phrases_rank() {
+async fn repeating_a_search_within_an_hour_does_not_raise_a_phrases_rank() {
     let node = start(&Data::new(), &[]);
     users_search(&node, 0..12, "quokka news").await;
     users_search(&node, 0..5, "quokka photos").await;

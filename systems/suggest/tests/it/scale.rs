@@ -12,7 +12,7 @@ use crate::{command, start, suggest, users_search};
 const WORDS: &str = include_str!("../../words/words.tsv");
 
 /// Returns a generator of the queries that users type. A query is the first one to eight letters of
-/// a phrase, and every tenth has two letters swapped. Popular phrases are chosen more often.
+/// a phrase, and a few queries have two letters swapped. Popular phrases are chosen more often.
 fn typed(text: &str) -> impl Fn(usize) -> String + use<> {
     let mut sum = 0.0;
     let phrases = text.lines().map(|line| {
@@ -103,7 +103,7 @@ fn catalog(data: &Data, size: usize) -> (Program, Vec<String>) {
 }
 
 /// Runs a load test on a catalog of `size` phrases. Each request contains the first 0 to 15 letters
-/// of a phrase as its query, and a history of 20 recent searches. Every eleventh query has a typo.
+/// of a phrase as its query, and a history of 20 recent searches. Some of the queries have a typo.
 async fn type_phrases(size: usize, seconds: u64) -> Load {
     let (node, phrases) = catalog(&Data::local(), size);
     assert_eq!(command(&node, "/block", "quokka").await, 200);
@@ -124,7 +124,7 @@ async fn type_phrases(size: usize, seconds: u64) -> Load {
     load
 }
 
-/// Compares the throughput per CPU second, which does not depend on what else runs on the machine.
+/// Compares the throughput per CPU second, which depends little on what else runs on the machine.
 #[tokio::test(flavor = "multi_thread")]
 async fn completions_stay_fast_with_many_equally_popular_phrases() {
     let few = type_phrases(200, 2).await;

@@ -20,8 +20,8 @@ use super::connection::{Connection, Opened, encode, send_http2, write};
 use super::deployment::MAX_FILES;
 use super::request::{Protocol, Request};
 
-/// The number of connections that an attack uses, except for `Hoard`. It is far higher than any
-/// system's number of database connections or permits.
+/// The number of connections that an attack uses, except for `Hoard`. It is far higher than a
+/// node's number of database connections.
 const CONNECTIONS: usize = 200;
 
 /// The number of concurrent streams on each HTTP/2 connection of a flood.
@@ -42,8 +42,7 @@ pub(super) enum Attack {
     /// Sends requests as fast as the server responds. If a response is an endless stream, keeps
     /// reading it.
     Flood,
-    /// Sends a request, and within a few milliseconds closes the connection or resets the HTTP/2
-    /// stream.
+    /// Sends a request, and within 100 ms closes the connection or resets the HTTP/2 stream.
     Disconnect,
     /// Sends most of a body, which the server has to buffer, and then the rest one byte at a time
     /// (slow POST).

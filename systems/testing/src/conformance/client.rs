@@ -68,7 +68,7 @@ impl Client {
         }
     }
 
-    /// Sends this header with each request from now on, replacing any earlier credentials.
+    /// Sends this header as the client's credentials from now on, replacing any earlier ones.
     pub fn authenticate(&mut self, header: &str, value: &str) {
         self.credentials = Some((header.to_ascii_lowercase(), value.to_owned()));
     }
@@ -199,8 +199,8 @@ impl Client {
         Self { address: next_address(), ..self.clone() }
     }
 
-    /// Returns a copy of this client with the fixed IP address from which the suite creates all
-    /// accounts.
+    /// Returns a copy of this client with the fixed IP address from which `accounts::sign_up`
+    /// creates accounts.
     pub(super) fn at_admin_address(&self) -> Self {
         Self { address: Ipv4Addr::new(127, 0, 0, 2), ..self.clone() }
     }

@@ -59,7 +59,8 @@ pub(super) struct Node {
 
 impl<'a, S: System> Deployment<'a, S> {
     /// Starts nodes with empty storage. `disturbed` is the dependency that the test will make fail.
-    /// That dependency gets its own server, which the nodes reach through proxies.
+    /// If that is a server, the deployment gets its own instance, which the nodes reach through
+    /// proxies.
     pub(super) fn start(
         stage: &'a Stage<'a, S>,
         layout: Layout,

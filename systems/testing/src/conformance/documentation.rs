@@ -1,5 +1,5 @@
-//! The conformance check that runs the README's commands in order. It runs them as written, except
-//! for replacing the paths of binaries, the hosts, and the ports.
+//! The conformance check that runs the README's commands in order. It replaces the paths of
+//! binaries, the hosts, and the ports. Commands such as `cargo test` are only checked, not run.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;

@@ -1,6 +1,6 @@
-//! The conformance tests for recovery. While a dependency fails, every request must still get a
-//! response, and `/metrics` must show the fault. Soon after the fault ends, `System::probe` (one
-//! round of a normal user's requests) must work again.
+//! The conformance tests for recovery. While a dependency fails, every request to a running node
+//! must still get a response, and `/metrics` must show the fault. Soon after the fault ends,
+//! `System::probe` (one round of a normal user's requests) must work again.
 
 use std::fmt;
 use std::sync::Arc;
@@ -27,7 +27,7 @@ const RECOVERY: Duration = Duration::from_secs(15);
 /// The time within which `/metrics` must show a fault.
 const VISIBLE: Duration = Duration::from_secs(45);
 
-/// The number of users that generate load. They all run the probe at the same time once per
+/// The number of users. To generate load, they all run the probe at the same time once per
 /// `PERIOD`, which fills the nodes' connection pools.
 const USERS: usize = 16;
 const PERIOD: Duration = Duration::from_secs(1);

@@ -26,7 +26,7 @@ const WAITING_LANES: usize = 5;
 /// A scene that has failed.
 #[derive(Clone, Debug)]
 pub struct Failure {
-    /// The name of the scene, which includes the route or the fault.
+    /// The name of the scene, which includes its route or its fault, if it has one.
     pub scene: String,
     /// What went wrong.
     pub problem: String,
@@ -46,7 +46,7 @@ pub(super) struct Stage<'a, S> {
     pub(super) system: &'a S,
     pub(super) description: Description,
     /// Servers that the scenes share, because starting one takes seconds. A scene that disturbs a
-    /// server does not use these.
+    /// server starts its own instance of that server.
     pub(super) servers: BTreeMap<Dependency, Server>,
     seed: u64,
 }

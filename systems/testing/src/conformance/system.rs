@@ -25,8 +25,8 @@ pub trait System: Sync {
 
     /// Performs one round of a well-behaved user's requests, and checks the responses.
     ///
-    /// The probe should use every dependency, so that it fails if one of them has not recovered. It
-    /// runs up to five times per second, for up to ten seconds.
+    /// The probe should use every dependency, so that it fails if one of them has not recovered.
+    /// The suite runs it repeatedly, with pauses of only 150 ms during an attack.
     async fn probe(&self, client: &Client) -> Result;
 
     /// Revokes the credentials of a client. Returns a client for each kind of credential that must
@@ -172,8 +172,8 @@ impl Description {
         self
     }
 
-    /// Declares that a single node cannot work alone, so that the suite starts a cluster for every
-    /// test scenario.
+    /// Declares that a single node cannot work alone, so that the suite starts a cluster where it
+    /// would otherwise start one node.
     pub fn only_cluster(mut self) -> Self {
         self.runs_alone = false;
         self

@@ -1,4 +1,4 @@
-//! Stores the progress of the saga that processes a video. Each write includes the id of its
+//! Stores the progress of the saga that processes a video. A worker's writes include the id of its
 //! attempt, so that a worker whose attempt has been replaced cannot change anything (fencing).
 
 use common::db::{self, Db, Json, Tx, sql};

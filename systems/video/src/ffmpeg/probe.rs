@@ -47,8 +47,8 @@ pub(crate) async fn probe(directory: &Path, memory: u64) -> Result<Source, Failu
     let mut audio = streams(&description, "audio");
     // Drop tracks without a sample rate, because TV recordings declare tracks that they do not use.
     audio.retain(|stream| number(&stream["sample_rate"]).is_some());
-    // Put the default track first. Not all players respect the default flag, but all of them fall
-    // back to the first track.
+    // Put the default track first, because players that ignore the default flag use the first
+    // track.
     audio.sort_by_key(|stream| stream["disposition"]["default"] != 1);
 
     let mut subtitles = streams(&description, "subtitle");

@@ -23,8 +23,8 @@ const FORMATS: &str = "mov,matroska,avi,mpegts,mpeg,flv,ogg,asf";
 /// the memory.
 pub(super) const MAX_PIXELS: u64 = 8192 * 4320;
 
-/// The number of threads for each decoder, filter graph, and encoder. It is fixed because each
-/// thread holds its own frames. With one thread per core, a video would need more memory on a
+/// The maximum number of threads for each decoder, filter graph, and encoder. It is fixed because
+/// each thread holds its own frames. With one thread per core, a video would need more memory on a
 /// larger machine.
 pub(super) const THREADS: &str = "4";
 

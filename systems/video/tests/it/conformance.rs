@@ -156,7 +156,7 @@ async fn create(client: &Client, title: &str, length: u64) -> Result<String> {
     Ok(location.replace("/uploads/", ""))
 }
 
-/// Deletes old unfinished uploads. Each call of `probe` that a fault interrupts leaves an upload
+/// Deletes old unfinished uploads. A call of `probe` that a fault interrupts can leave an upload
 /// behind, and a user can have only 20 unfinished uploads.
 async fn delete_leftovers(client: &Client) -> Result {
     let unfinished: Vec<Value> = serde_json::from_slice(&client.ok("GET /unfinished").await?.body)?;

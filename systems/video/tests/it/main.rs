@@ -1,5 +1,5 @@
-//! The integration tests of `video`. With PostgreSQL, one node takes the requests and another one
-//! transcodes.
+//! The integration tests of `video`. With PostgreSQL, many of them send their requests to one node,
+//! while another node transcodes.
 
 mod access;
 mod clients;

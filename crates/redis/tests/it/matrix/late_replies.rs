@@ -35,7 +35,7 @@ const LEASE_TIMEOUTS: usize = FAULT.as_secs() as usize;
 /// probes per second, and any handshakes count toward the same total.
 const OWN_COMMANDS: usize = 2 * FAULT.as_secs() as usize;
 
-/// How many calls a scene makes during the fault.
+/// How many concurrent calls a scene makes during the fault, if it makes more than one.
 const CALLS: usize = 20;
 
 const HOUR: Duration = Duration::from_secs(3600);
@@ -47,8 +47,8 @@ async fn redis_backed_types_send_a_bounded_number_of_commands_and_recover_from_l
         return;
     }
 
-    // The second column is the most commands that the scene may send. `2 * CALLS` allows for each
-    // call that times out, plus one command that withdraws or retries it.
+    // The second column is the most commands that the type under test may send. `2 * CALLS` allows
+    // for each call that times out, plus one command that withdraws or retries it.
     let scenes = [
         ("checks", CALLS, calls_of("limiter").boxed_local()),
         ("waiting for tokens", CALLS * ROUND_TRIPS, waiting_for_tokens().boxed_local()),
@@ -215,8 +215,8 @@ struct Commands {
 
 impl Commands {
     fn count(&mut self, words: &[Vec<u8>]) {
-        // Tell probes from other scripts by their length. A probe is the only script without
-        // arguments, so it has four words: `EVALSHA hash 1 key`.
+        // Tell probes from other scripts by their length. In these scenes, a probe is the only
+        // script without arguments, so it has four words: `EVALSHA hash 1 key`.
         if words[0].starts_with(b"EVAL") && words.len() > 4 {
             self.of_type += 1;
         } else {

@@ -1,6 +1,6 @@
 //! Cache invalidation between three processes, under each fault. A removed value must be gone
-//! everywhere within 250 ms. If there is an outage, the limit is 1.5 s after its end, or 7 s if a
-//! proxy has silently dropped the traffic.
+//! everywhere within 250 ms. If there is an outage, the limit is 1.5 s after its end, or 7 s if the
+//! outage was a network partition.
 
 use std::collections::HashSet;
 use std::io::{BufRead, BufReader, Write};

@@ -28,7 +28,7 @@ async fn state_after(reply: Reply) -> BreakerState {
 }
 
 #[tokio::test]
-async fn client_errors_do_not_open_the_breaker() {
+async fn statuses_such_as_404_and_429_do_not_open_the_breaker() {
     for status in [400, 401, 403, 404, 409, 422, 429, 499, 501] {
         assert_eq!(state_after(Reply::Status(status)).await, BreakerState::Closed, "{status}");
     }
@@ -37,7 +37,7 @@ async fn client_errors_do_not_open_the_breaker() {
 }
 
 #[tokio::test]
-async fn server_errors_open_the_breaker() {
+async fn transient_error_statuses_and_connection_resets_open_the_breaker() {
     for status in [408, 500, 502, 503, 504] {
         assert_eq!(state_after(Reply::Status(status)).await, BreakerState::Open, "{status}");
     }

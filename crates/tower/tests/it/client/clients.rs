@@ -95,7 +95,7 @@ pub(crate) fn retry(max_attempts: u32) -> PolicyBuilder {
         .idempotent()
 }
 
-/// Returns a policy that hedges every call that takes longer than 20 ms.
+/// Returns a policy that hedges after 20 ms, and whose budget allows one hedge per call.
 pub(crate) fn hedge() -> Policy {
     Policy::builder()
         .timeout(Duration::from_secs(30))

@@ -17,7 +17,7 @@ use voussoir_tower::{PolicyLayer, ReplayBody};
 use super::clients::{clients, hyper, request};
 use super::server::{Reply, TestServer};
 
-/// Returns a layer that hedges each idempotent request after a short delay.
+/// Returns a layer that hedges after a short delay, even for writes such as `PUT`.
 fn layer() -> PolicyLayer {
     PolicyLayer::new(super::clients::hedge()).hedge_if(|_| true)
 }
@@ -63,7 +63,7 @@ async fn only_safe_methods_are_hedged_by_default() {
 }
 
 #[tokio::test]
-async fn a_post_is_never_hedged() {
+async fn a_post_that_is_not_idempotent_is_not_hedged() {
     for (name, client) in clients() {
         let server = TestServer::start([Reply::Slow(Duration::from_millis(100))]).await;
         let request = request(Method::POST, &server.url(), "pay");
@@ -74,7 +74,7 @@ async fn a_post_is_never_hedged() {
 }
 
 #[tokio::test]
-async fn a_post_with_an_idempotency_key_is_never_hedged() {
+async fn an_idempotency_key_is_not_enough_for_a_post_to_be_hedged() {
     let server = TestServer::start([Reply::Slow(Duration::from_millis(100))]).await;
     let mut request = request(Method::POST, &server.url(), "pay");
     request.headers_mut().insert("idempotency-key", 7.into());

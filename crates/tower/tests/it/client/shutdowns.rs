@@ -1,4 +1,5 @@
-//! Checks that no `POST` runs twice while a server shuts down its HTTP/2 connections.
+//! Checks that our layers run no `POST` twice while a server shuts down its HTTP/2 connections. One
+//! test shows that reqwest's own retries can still repeat a `POST`.
 
 mod race;
 

@@ -177,7 +177,7 @@ fn a_peer_without_an_address_is_trusted_only_if_proxies_are_trusted_by_hop_count
 /// This guards against the bug in CVE-2026-30827 and express-rate-limit#667, where all IPv4 clients
 /// shared one key.
 #[test]
-fn an_ipv4_address_embedded_in_ipv6_gets_its_ipv4_key() {
+fn ipv4_clients_embedded_in_ipv6_addresses_get_separate_keys() {
     for (text, shown) in [
         ("::ffff:192.0.2.1", "192.0.2.1"),
         ("::ffff:192.0.2.2", "192.0.2.2"),
@@ -190,7 +190,8 @@ fn an_ipv4_address_embedded_in_ipv6_gets_its_ipv4_key() {
         ("2001:0:c633:6407:8000:1:3fff:fdfe", "192.0.2.1"),
         // A 6to4 address.
         ("2002:c000:201:ff00::1", "192.0.2.1"),
-        // Addresses from a local NAT64 translator, with prefixes of 96 and 64 bits.
+        // Addresses from a local NAT64 translator, with prefixes of 96 and 64 bits. For these, the
+        // whole IPv6 address is the key.
         ("64:ff9b:1::192.0.2.1", "64:ff9b:1::c000:201"),
         ("64:ff9b:1:0:c0:2:100:0", "64:ff9b:1:0:c0:2:100:0"),
         ("192.0.2.1", "192.0.2.1"),

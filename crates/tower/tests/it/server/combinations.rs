@@ -1,5 +1,5 @@
-//! Stacks our layers in every order, together with one layer from tower or tower-http at a time.
-//! Also stacks all of the layers in random orders.
+//! Stacks our rate limit, bulkhead, and timeout layers in every order, together with one of six
+//! layers from tower or tower-http. Also stacks all nine layers in random orders.
 
 use std::task::{Context, Poll};
 use std::time::Duration;
@@ -177,7 +177,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(500))]
 
     #[test]
-    fn all_layers_work_in_random_orders(
+    fn all_nine_layers_work_in_random_orders(
         parts in Just([&OURS[..], &OTHERS].concat()).prop_shuffle(),
         polls in prop::collection::vec(0_usize..30, 16),
     ) {

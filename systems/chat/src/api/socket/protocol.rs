@@ -151,7 +151,8 @@ impl fmt::Display for Channel {
     }
 }
 
-/// The code and the reason with which a socket ends. Clients reconnect after codes below 3500.
+/// The code and the reason with which a socket ends. Clients reconnect after the codes from 3000 to
+/// 3499.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) struct Close {
     pub(super) code: u16,

@@ -1,4 +1,5 @@
-//! One SQLite transaction that carries the writes of many clients, each in a savepoint.
+//! One SQLite transaction that carries the writes of many clients. Each write after the first runs
+//! in a savepoint, so that it can be undone on its own.
 
 use std::sync::Arc;
 

@@ -118,7 +118,7 @@ async fn concurrent_sqlite_writes_share_a_commit() {
 }
 
 #[tokio::test]
-async fn a_statement_takes_one_round_trip_and_a_transaction_two_more() {
+async fn a_postgres_statement_takes_one_round_trip_and_a_transaction_two_more() {
     let Some(data) = postgres() else { return };
     let proxy = Proxy::start(&data).await;
     let db = Db::open(&proxy.url, &[SCHEMA]).await.unwrap();

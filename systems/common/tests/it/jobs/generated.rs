@@ -120,7 +120,7 @@ impl World {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn no_job_is_lost_and_no_effect_happens_twice() {
+async fn no_job_is_lost_and_no_database_effect_happens_twice() {
     use Script::*;
 
     for_seeds(async |seed| {

@@ -97,7 +97,7 @@ pub(super) fn modified(headers: &HeaderMap) -> Result<Option<i64>> {
 }
 
 /// Returns a header's trimmed value. A value that is not UTF-8 becomes an empty string, so that
-/// callers treat it as invalid rather than absent.
+/// callers can tell it from a missing header.
 fn text<'h>(headers: &'h HeaderMap, name: &str) -> Option<&'h str> {
     Some(str::from_utf8(headers.get(name)?.as_bytes()).unwrap_or_default().trim())
 }

@@ -1,6 +1,6 @@
-//! Checks that a heavy but honest client gets complete responses through the gateway whenever it
-//! gets them through nginx. Both proxies use their default limits and timeouts. With
-//! `VOUSSOIR_LONG=1`, this also compares the transfer times of clients with high latency.
+//! Checks that a heavy but honest client has no more failed requests through the gateway than
+//! through nginx. Both proxies use their default buffers and timeouts. With `VOUSSOIR_LONG=1`, this
+//! also compares the transfer times of clients with high latency.
 
 use std::net::SocketAddr;
 use std::sync::{Arc, LazyLock};
@@ -114,7 +114,7 @@ fn loads() -> Vec<Load> {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "its floods would disturb the other tests, so run it alone"]
-async fn the_gateway_serves_a_heavy_client_at_least_as_well_as_nginx_does() {
+async fn a_heavy_client_has_no_more_failures_through_the_gateway_than_through_nginx() {
     if !testing::installed("nginx") {
         return;
     }
@@ -163,8 +163,8 @@ async fn the_gateway_serves_a_heavy_client_at_least_as_well_as_nginx_does() {
 }
 
 impl Load {
-    /// Starts a server that answers only once all requests have arrived, so that they really are
-    /// concurrent, however fast the machine is.
+    /// Starts a server that waits for all requests to arrive before it answers, so that they really
+    /// are concurrent, however fast the machine is.
     async fn server(self) -> Upstream {
         let all = Arc::new(Barrier::new(self.requests));
 

@@ -1,5 +1,5 @@
-//! Thousands of clients, each with its own address, keep one idle stream open each. The gateway
-//! must serve them all, and its memory use is compared with nginx's.
+//! Thousands of clients, each with its own address, keep one idle stream open. The gateway must
+//! serve them all, and its memory use is compared with nginx's.
 
 use std::future::pending;
 use std::net::SocketAddr;

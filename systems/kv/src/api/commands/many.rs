@@ -42,7 +42,8 @@ pub(super) async fn read(
     Ok(values)
 }
 
-/// Writes keys, and returns how many of them had a value.
+/// Writes keys, and returns how many of them had a value. For `Write::Repair`, returns how many
+/// needed a repair.
 pub(super) async fn write(
     node: &Arc<Node>,
     writes: BTreeMap<Bytes, Write>,

@@ -1,5 +1,5 @@
-//! Redis's glob patterns: `*`, `?`, `[abc]`, `[^a-c]`, and `\` before a special character. We
-//! cannot use a glob library, because those follow the rules for file names, and match strings
+//! Redis's glob patterns: `*`, `?`, `[abc]`, `[^a-c]`, and `\` before a special character. We do
+//! not use a glob library, because those usually follow the rules for file names, and match strings
 //! instead of bytes.
 
 /// Returns whether the whole key matches the pattern.

@@ -148,10 +148,10 @@ fn parse_length(length: &Value) -> Result<u32> {
 
 /// Returns a link to the same target that already has all the requested options.
 ///
-/// This never returns a link that an anonymous client created: `Changes::apply` sets `by_team`, so
-/// such a link fails the comparison below. The team must not rely on an anonymous link, because its
-/// creator may have set it to expire. Once that link is deleted, anybody can claim its code for
-/// another target.
+/// This skips an anonymous client's link, unless the team has edited it: `Changes::apply` sets
+/// `by_team`, so such a link fails the comparison below. The team must not rely on an anonymous
+/// link, because its creator may have set it to expire. Once that link is deleted, anybody can
+/// claim its code for another target.
 async fn find_equivalent(
     caller: &Caller,
     new: &Link,

@@ -19,7 +19,7 @@ pub(super) struct Call {
     pub(super) method: Method,
     pub(super) is_idempotent: bool,
     pub(super) upload: Script,
-    /// The body of each response to this call, whatever its status.
+    /// The response body that the server sends for this call, even with an HTTP error status.
     pub(super) response: Script,
     /// The time after which the caller gives up, and drops the call or its response.
     pub(super) patience: Option<Duration>,

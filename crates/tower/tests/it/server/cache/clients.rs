@@ -1,4 +1,5 @@
-//! Checks that one client's failures, slowness, or headers never change what other clients get.
+//! Checks that one client's failures, slowness, or headers do not cause wrong responses or errors
+//! for other clients.
 
 use std::future::pending;
 use std::time::Duration;
@@ -15,7 +16,7 @@ const SECOND: Duration = Duration::from_secs(1);
 const URL: &str = "http://api.example/";
 
 #[tokio::test(start_paused = true)]
-async fn a_request_that_fails_hangs_or_panics_does_not_delay_or_fail_others_for_the_same_url() {
+async fn a_request_for_a_new_url_that_fails_hangs_or_panics_does_not_delay_or_fail_others() {
     for headers in ["cache-control: max-age=60", "cache-control: private"] {
         for fault in ["error", "status", "hang", "panic"] {
             let origin = Origin::new(move |_, number| async move {
@@ -102,7 +103,7 @@ async fn a_bypassing_request_neither_reads_nor_fills_the_cache_but_invalidates_i
 }
 
 #[tokio::test(start_paused = true)]
-async fn request_cache_directives_are_ignored_and_not_forwarded() {
+async fn request_cache_directives_do_not_bypass_a_cached_response_and_are_not_forwarded() {
     for directive in
         ["no-cache", "max-age=0", "max-stale", "min-fresh=99", "only-if-cached", "no-store"]
     {

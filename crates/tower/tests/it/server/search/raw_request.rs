@@ -1,4 +1,4 @@
-//! Requests in all the forms that a client can write, including those that HTTP forbids.
+//! Requests in many of the forms that a client can write, including some that HTTP forbids.
 
 use std::fmt::{self, Write};
 use std::net::SocketAddr;
