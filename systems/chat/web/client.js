@@ -12,7 +12,7 @@ const SILENCE_TIMEOUT_MS = 35_000;
 // A socket can have at most 512 channels, and each conversation needs two: messages and receipts.
 const MAX_SUBSCRIBED_CONVERSATIONS = 200;
 
-// The protocol tells clients not to reconnect after a close code of 3500 or more.
+// Our server closes a socket with a code of 3500 or more if the client should not reconnect.
 const FIRST_PERMANENT_CLOSE_CODE = 3500;
 const PERMISSION_DENIED = 103;
 
@@ -344,8 +344,9 @@ class Client {
   }
 
   // Decides which conversations get a subscription if there are too many: lower ranks come first.
-  // Anybody can add this user to groups, so groups that the user has never read rank behind the
-  // user's other conversations, and cannot displace them.
+  // Anybody can add this user to groups, so other people's groups rank low until the user has read
+  // them, and lowest if the user has blocked their owner. That way, a stranger's groups cannot
+  // displace the conversations that the user takes part in.
   #rank({ id, title, owner, read, socket }) {
     if (id === this.#openId) return 0;
     if (!title || owner === this.name) return 1;

@@ -5,6 +5,7 @@
 // Defines `renderDirectPanel`, `loadGroupPanel`, and `loadSettingsPanel`. Uses `loadRemainingPages`
 // from `client.js`, and the helpers of `shared.js`.
 
+// The settings show at most this many uploads, and this many groups that the user has left.
 const MAX_SETTINGS_ROWS = 1000;
 
 function renderDirectPanel(client, peer, submit) {

@@ -27,8 +27,8 @@ function renderButton(text, handler) {
   return element("button", { onclick: withErrorMessage(handler) }, text);
 }
 
-// Skipping an unchanged list protects clicks: if a button is replaced while the user holds the
-// mouse button down, the browser drops the click.
+// Replaces a list's rows, unless the new rows are the same. This protects clicks: if a button is
+// replaced while the user holds the mouse button down, the browser drops the click.
 function replaceRowsIfChanged(list, rows) {
   const isUnchanged =
     rows.length === list.children.length &&

@@ -353,7 +353,7 @@ function renderHistoryRow(change, historyPath) {
   const { className, text } = describeChange(change);
   const details = element("small", {}, `${text} · ${formatTime(change.at)}`);
 
-  // The name links to the path's own history, which a deleted folder has no other button for.
+  // The name links to the path's own history, because a deleted folder has no "History" button.
   const openHistory = withErrorMessage((event) => {
     event.preventDefault();
     return selectHistory(change.path);

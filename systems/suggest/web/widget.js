@@ -91,8 +91,8 @@
   function reportSearch(query, wasPicked) {
     if (!query || query.length > MAX_QUERY_LENGTH) return;
 
-    // Read the id back from the cookie. A browser that refuses cookies then sends no id, and does
-    // not look like a new user with every search.
+    // Set the cookie, and then read the id back from it. A browser that refuses cookies therefore
+    // sends no id, and does not look like a new user with every search.
     renewUserCookie();
     const search = { q: query, picked: wasPicked, user: readUserId() };
 

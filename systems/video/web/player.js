@@ -81,7 +81,8 @@ async function replacePlayer(video) {
   await waitForEvent(newPlayer, "canplay");
   if (isCanceled()) return;
 
-  // A looping clip restarts instead. After a seek, its start would not be loaded when it repeats.
+  // Continue at the current position, unless the clip loops. Such a clip starts again from the
+  // beginning, because after a seek, the beginning would not be loaded when the clip repeats.
   if (!newPlayer.loop) await bufferAhead(newPlayer);
   if (isCanceled()) return;
 

@@ -159,7 +159,8 @@ function isInProgress({ id, state }) {
 function showUnfinished() {
   const rows = unfinishedVideos.map((video) => withKey(video.id, renderUnfinishedRow(video)));
 
-  // Leave an unchanged list alone, because replacing a button in the middle of a click loses it.
+  // Leave an unchanged list alone. If a button is replaced while the user holds the mouse button
+  // down, the browser drops the click.
   const html = rows.map((row) => row.outerHTML).join("");
   if (html !== $("unfinished").innerHTML) replaceRows($("unfinished"), rows);
 }

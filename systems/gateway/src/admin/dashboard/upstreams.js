@@ -1,12 +1,13 @@
-// Shows a card for each upstream. If there are many upstreams, it shows a row for each cluster
-// instead, with the least healthy cluster first.
+// Shows a card for each upstream. If there are many upstreams, it groups them by cluster, with the
+// least healthy cluster first, and the style sheet hides the healthy upstreams until the user
+// expands their cluster.
 //
 // Defines: `MANY_UPSTREAMS`, `renderUpstreams`, `chooseFlowTargets`, and `drawUpstreamCharts`.
 // Uses: `$` and `cloneTemplate` from the shared helpers; `textElement`, `sum`, `isHealthy`,
 // `colorNameOf`, `formatCount`, `formatNumber`, `formatTime`, `fillFields`, and `callAdminApi` from
 // page.js; `palette`, `withOpacity`, `drawChart`, and `drawTimeline` from paint.js.
 
-// With this many upstreams or more, the page switches from cards to rows of clusters.
+// With this many upstreams or more, the page groups them by cluster.
 const MANY_UPSTREAMS = 8;
 const MAX_FLOW_TARGETS = 5;
 const MAX_LOGGED_CHANGES = 5;
