@@ -2,13 +2,13 @@
 // Each panel is an array of nodes. Its buttons call `submit(method, path)`, which sends a request
 // and then shows the panel again.
 //
-// Defines `renderDirectPanel`, `loadGroupPanel`, and `loadSettingsPanel`. Uses `loadRemainingPages`
-// from `client.js`, and the helpers of `shared.js`.
+// Defines `renderDirectConversationPanel`, `loadGroupPanel`, and `loadSettingsPanel`. Uses
+// `loadRemainingPages` from `client.js`, and the helpers of `shared.js`.
 
 // The settings show at most this many uploads, and this many groups that the user has left.
 const MAX_SETTINGS_ROWS = 1000;
 
-function renderDirectPanel(client, peer, submit) {
+function renderDirectConversationPanel(client, peer, submit) {
   const note = client.blockedUsers.has(peer) ? "blocked" : "";
   const explanation =
     "A blocked user cannot write to you or add you to groups. " +

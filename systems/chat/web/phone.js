@@ -198,7 +198,7 @@ class Phone {
   #loadPanel(conversation, submit) {
     if (!conversation) return loadSettingsPanel(this.#client, submit);
     if (conversation.title) return loadGroupPanel(this.#client, conversation, submit);
-    return renderDirectPanel(this.#client, this.#peerOf(conversation), submit);
+    return renderDirectConversationPanel(this.#client, this.#peerOf(conversation), submit);
   }
 
   // Background requests

@@ -29,7 +29,7 @@ async function trackDelivery(post) {
 }
 
 function showPulledReach(author, { followers }) {
-  showDots(Math.min(MAX_DOTS, followers), () => "pulled");
+  showFollowerDots(Math.min(MAX_DOTS, followers), () => "pulled");
 
   const readers = formatCount(followers, "follower");
   $("reach").textContent = "Into no timeline";
@@ -40,14 +40,14 @@ function showPulledReach(author, { followers }) {
 function showPushedReach(author, { followers, timelines }, elapsedMs) {
   const dots = Math.min(MAX_DOTS, followers);
   const pushedDots = (dots * timelines) / followers;
-  showDots(dots, (index) => (index < pushedDots ? "pushed" : ""));
+  showFollowerDots(dots, (index) => (index < pushedDots ? "pushed" : ""));
 
   $("reach").textContent = `Into ${formatCount(timelines, "timeline")}`;
   $("reach-details").textContent =
     `Pushed to the followers of ${author} within ${formatNumber(Math.round(elapsedMs))} ms.`;
 }
 
-function showDots(length, classNameAt) {
+function showFollowerDots(length, classNameAt) {
   const dots = Array.from({ length }, (_, index) =>
     element("i", { className: classNameAt(index) }),
   );
@@ -110,7 +110,7 @@ function setUpThresholdSlider(audiences, initialThreshold) {
 
 function setUpRankingButtons(initialRanking) {
   markPressed($("ranking"), initialRanking);
-  onChoice($("ranking"), async (ranking) => {
+  onButtonChosen($("ranking"), async (ranking) => {
     await request("PATCH", "/settings", { ranking });
     markPressed($("ranking"), ranking);
     navigate("top");
@@ -129,7 +129,7 @@ async function setUpAuthorButtons() {
   ownButton.textContent = describeAuthor(me);
   stellaButton.textContent = describeAuthor(stella);
 
-  onChoice($("authors"), (author) => markPressed($("authors"), author));
+  onButtonChosen($("authors"), (author) => markPressed($("authors"), author));
   $("authors").hidden = false;
 }
 
@@ -137,7 +137,7 @@ if (role === "operator") {
   const settings = await requestJson("GET", "/settings");
   setUpThresholdSlider(settings.audiences, settings.pull_from);
 
-  showDots(MAX_DOTS, () => "");
+  showFollowerDots(MAX_DOTS, () => "");
   addEventListener("posted", (event) => trackDelivery(event.detail));
 
   setUpRankingButtons(settings.ranking);

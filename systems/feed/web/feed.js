@@ -2,7 +2,7 @@
 // notifications.
 //
 // Defines `request`, `requestJson`, `callApi`, `formatNumber`, `formatCount`, `markPressed`,
-// `onChoice`, `renderPost`, `renderUser`, `renderNotification`, and `showProfile`. Uses `me`,
+// `onButtonChosen`, `renderPost`, `renderUser`, `renderNotification`, and `showProfile`. Uses `me`,
 // `navigate`, and `currentView` from `views.js`, and the helpers of `shared.js`.
 
 // The classes that give an avatar one of the theme's colors.
@@ -68,12 +68,12 @@ function markPressed(group, value) {
 }
 
 // Calls `handler` with a button's value whenever the user clicks a button of the group.
-function onChoice(group, handler) {
+function onButtonChosen(group, handler) {
   for (const button of group.children) button.onclick = () => handler(button.value);
 }
 
 // Sets properties of the first element in `root` that matches the selector.
-function fill(root, selector, properties) {
+function setProperties(root, selector, properties) {
   Object.assign(root.querySelector(selector), properties);
 }
 
@@ -82,8 +82,11 @@ function fillUserName(root, { acct, id }) {
   const hash = [...acct].reduce((sum, letter) => sum + letter.charCodeAt(0), 0);
   const color = AVATAR_COLORS[hash % AVATAR_COLORS.length];
 
-  fill(root, ".avatar", { textContent: acct[0].toUpperCase(), className: `avatar ${color}` });
-  fill(root, ".name", { textContent: acct, href: `#user=${id}` });
+  setProperties(root, ".avatar", {
+    textContent: acct[0].toUpperCase(),
+    className: `avatar ${color}`,
+  });
+  setProperties(root, ".name", { textContent: acct, href: `#user=${id}` });
 }
 
 function renderUser(user) {
@@ -92,7 +95,7 @@ function renderUser(user) {
   const followers = formatCount(user.followers_count, "follower");
 
   fillUserName(article, user);
-  fill(article, ".when", { textContent: `${posts} · ${followers}` });
+  setProperties(article, ".when", { textContent: `${posts} · ${followers}` });
   return article;
 }
 
@@ -102,7 +105,7 @@ function renderPost(entry) {
   const article = cloneTemplate("post");
 
   fillUserName(article, post.account);
-  fill(article, ".when", { textContent: describeEntry(entry) });
+  setProperties(article, ".when", { textContent: describeEntry(entry) });
 
   const tag = article.querySelector(".tag");
   tag.textContent = entry.pulled ? "pulled" : "pushed";
@@ -123,15 +126,15 @@ function describeEntry(entry) {
 }
 
 function fillPostContent(article, post) {
-  fill(article, "details", { open: !post.sensitive });
-  fill(article, "summary", {
+  setProperties(article, "details", { open: !post.sensitive });
+  setProperties(article, "summary", {
     textContent: post.spoiler_text || "Sensitive content",
     hidden: !post.sensitive,
   });
 
   // In Mastodon's API, `content` is HTML. It is safe to insert, because the server has escaped the
   // author's text.
-  fill(article, ".text", { innerHTML: post.content });
+  setProperties(article, ".text", { innerHTML: post.content });
   article.querySelector(".media").append(...post.media_attachments.map(renderAttachment));
 }
 
@@ -143,28 +146,29 @@ function renderAttachment({ type, url, description }) {
 function fillPostButtons(article, entry) {
   const post = entry.reblog ?? entry;
 
-  fill(article, ".like", {
+  setProperties(article, ".like", {
     textContent: `Like ${post.favourites_count || ""}`,
     ariaPressed: post.favourited,
-    onclick: () => react(article, entry, ".like", post.favourited ? "unfavourite" : "favourite"),
+    onclick: () =>
+      reactToPost(article, entry, ".like", post.favourited ? "unfavourite" : "favourite"),
   });
-  fill(article, ".boost", {
+  setProperties(article, ".boost", {
     textContent: `Boost ${post.reblogs_count || ""}`,
     ariaPressed: post.reblogged,
-    onclick: () => react(article, entry, ".boost", post.reblogged ? "unreblog" : "reblog"),
+    onclick: () => reactToPost(article, entry, ".boost", post.reblogged ? "unreblog" : "reblog"),
   });
-  fill(article, ".reply", {
+  setProperties(article, ".reply", {
     textContent: `Reply ${post.replies_count || ""}`,
     onclick: () => startReply(post),
   });
-  fill(article, ".delete", {
+  setProperties(article, ".delete", {
     hidden: post.account.id !== me.id,
     onclick: () => deletePost(article, post),
   });
 }
 
 // Likes or boosts a post, or undoes that, and then replaces its article with an updated one.
-async function react(article, entry, buttonSelector, action) {
+async function reactToPost(article, entry, buttonSelector, action) {
   const post = entry.reblog ?? entry;
   const result = await callApi("POST", `statuses/${post.id}/${action}`);
   const updatedPost = result.reblog ?? result;
@@ -204,17 +208,21 @@ function showProfile(user, relationship) {
   const followsYou = relationship.followed_by ? " · follows you" : "";
 
   fillUserName(profile, user);
-  fill(profile, ".when", { textContent: `Joined in ${month}${followsYou}` });
+  setProperties(profile, ".when", { textContent: `Joined in ${month}${followsYou}` });
 
   const fillLink = (selector, view, textContent) => {
     const isCurrent = view === currentView().name;
-    fill(profile, selector, { textContent, href: `#${view}=${user.id}`, ariaCurrent: isCurrent });
+    setProperties(profile, selector, {
+      textContent,
+      href: `#${view}=${user.id}`,
+      ariaCurrent: isCurrent,
+    });
   };
   fillLink(".posts", "user", formatCount(user.statuses_count, "post"));
   fillLink(".followers", "followers", formatCount(user.followers_count, "follower"));
   fillLink(".following", "following", `${formatNumber(user.following_count)} following`);
 
-  fill(profile, "#follow", {
+  setProperties(profile, "#follow", {
     hidden: user.id === me.id,
     textContent: relationship.following ? "Unfollow" : "Follow",
     onclick: () => toggleFollow(user, relationship),

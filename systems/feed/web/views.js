@@ -297,7 +297,7 @@ const profileButton = element("button", {
 });
 $("sign-out").before(profileButton);
 
-onChoice($("tabs"), navigate);
+onButtonChosen($("tabs"), navigate);
 $("query").oninput = search;
 $("search").onsubmit = (event) => {
   event.preventDefault();

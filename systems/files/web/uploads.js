@@ -68,7 +68,7 @@ class UploadRow {
   }
 }
 
-function fillSegment(segment, fraction) {
+function showSegmentProgress(segment, fraction) {
   segment.style.setProperty("--sent", `${100 * fraction}%`);
 }
 
@@ -183,7 +183,7 @@ async function uploadMissingChunks(chunks, missingHashes, onProgress) {
 async function uploadChunk(chunk, onProgress) {
   const showProgress = (sentBytes) => {
     chunk.sentBytes = sentBytes;
-    fillSegment(chunk.segment, sentBytes / chunk.content.size);
+    showSegmentProgress(chunk.segment, sentBytes / chunk.content.size);
     onProgress();
   };
 
@@ -212,7 +212,7 @@ async function checkFreeSpace(bytes) {
 async function uploadWhole(path, file, baseEtag, row) {
   const segment = row.addSegment(1);
   const showProgress = (sentBytes) => {
-    fillSegment(segment, sentBytes / file.size);
+    showSegmentProgress(segment, sentBytes / file.size);
     row.showStatus(describeProgress(sentBytes, file));
   };
 

@@ -45,7 +45,7 @@ const OUTAGE_BEHAVIORS = {
   deny: "denies all requests (fail closed)",
 };
 
-const lanes = ALGORITHMS.map(createLane);
+const lanes = ALGORITHMS.map(createAlgorithmLane);
 
 // The value of `performance.now()` at the current round's first click.
 let roundStartedAt = -Infinity;
@@ -61,7 +61,7 @@ function showMessage(id, text) {
   $(id).hidden = !text;
 }
 
-function createLane([name, explanation]) {
+function createAlgorithmLane([name, explanation]) {
   const lane = cloneTemplate("lane");
   lane.querySelector("strong").textContent = name;
   lane.querySelector("small").textContent = explanation;
@@ -72,17 +72,17 @@ function createLane([name, explanation]) {
 const widthOnTrack = (duration) => `${(100 * duration) / (TRACK_END_MS - TRACK_START_MS)}%`;
 const positionOnTrack = (time) => widthOnTrack(time - TRACK_START_MS);
 
-function createMarker(tag, className, time, textContent = "") {
+function createTimelineMarker(tag, className, time, textContent = "") {
   return element(tag, { className, textContent, style: `left: ${positionOnTrack(time)}` });
 }
 
-const createWindowEdge = (time, label) => createMarker("span", "edge", time, label);
+const createWindowEdge = (time, label) => createTimelineMarker("span", "edge", time, label);
 
 // Returns the dot for a click. A `delay` of `null` means that the click was denied. The dot of a
 // delayed click is placed at the time at which the click passes.
 function createResultDot(time, delay) {
-  if (delay === null) return createMarker("i", "deny", time);
-  return createMarker("i", delay ? "slow" : "pass", time + delay);
+  if (delay === null) return createTimelineMarker("i", "deny", time);
+  return createTimelineMarker("i", delay ? "slow" : "pass", time + delay);
 }
 
 // Returns the largest group of times that fit into one window, wherever that window starts.
@@ -93,7 +93,7 @@ function findBusiestWindow(times) {
   return windows.reduce((busiest, other) => (other.length > busiest.length ? other : busiest));
 }
 
-function renderLane(lane, clicks, { limit, delays }) {
+function renderAlgorithmLane(lane, clicks, { limit, delays }) {
   const passTimes = clicks.flatMap((time, index) =>
     delays[index] === null ? [] : [time + delays[index]],
   );
@@ -101,7 +101,7 @@ function renderLane(lane, clicks, { limit, delays }) {
   const overLimitClass = busiest.length > LIMIT ? "over" : "";
 
   const edges = WINDOW_EDGES.map((time) => createWindowEdge(time));
-  const band = createMarker("span", `busiest ${overLimitClass}`, busiest[0]);
+  const band = createTimelineMarker("span", `busiest ${overLimitClass}`, busiest[0]);
   band.style.width = widthOnTrack(busiest.at(-1) - busiest[0]);
   const dots = delays.map((delay, index) => createResultDot(clicks[index], delay));
 
@@ -124,7 +124,7 @@ function renderClicks(clicks, exampleName) {
   $("title").textContent = `${source}: ${clicks.length} ${noun}`;
 
   const edges = WINDOW_EDGES.map((time) => createWindowEdge(time, `${time / 1000} s`));
-  const dots = clicks.map((time) => createMarker("i", "", time));
+  const dots = clicks.map((time) => createTimelineMarker("i", "", time));
   const track = $("clicks").querySelector(".track");
   track.replaceChildren(...edges, ...dots);
 }
@@ -141,7 +141,7 @@ async function replayClicks(clicks, exampleName) {
     if (request < lastShownRequest) return;
     lastShownRequest = request;
 
-    for (const [index, lane] of lanes.entries()) renderLane(lane, clicks, results[index]);
+    for (const [index, lane] of lanes.entries()) renderAlgorithmLane(lane, clicks, results[index]);
     showMessage("error", "");
   } catch (error) {
     showMessage("error", error.message);
@@ -160,7 +160,7 @@ function animateCursor() {
   if (isRunning) requestAnimationFrame(animateCursor);
 }
 
-function startRound() {
+function restartClickTimeline() {
   roundStartedAt = performance.now();
   roundClicks = [];
   animateCursor();
@@ -173,7 +173,7 @@ function checkClickAgainstRules() {
 }
 
 function recordClick() {
-  if (!isRoundRunning()) startRound();
+  if (!isRoundRunning()) restartClickTimeline();
 
   // Make a new array, because requests in flight still need the clicks that they were sent with.
   roundClicks = [...roundClicks, roundTime()];

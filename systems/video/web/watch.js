@@ -96,7 +96,7 @@ async function refreshVideoDetails() {
 }
 
 // Turns a like or a subscription off if it is on, and on otherwise.
-async function toggle(path, isOn) {
+async function toggleLikeOrSubscription(path, isOn) {
   await fetchJson(path, { method: isOn ? "DELETE" : "PUT" });
   await refreshVideoDetails();
 }
@@ -169,10 +169,10 @@ function showBandwidthLimit() {
 }
 
 $("like").onclick = requireSignIn(() =>
-  toggle(`/videos/${openedVideo.id}/like`, openedVideo.liked),
+  toggleLikeOrSubscription(`/videos/${openedVideo.id}/like`, openedVideo.liked),
 );
 $("subscribe").onclick = requireSignIn(() =>
-  toggle(`/subscriptions/${openedVideo.owner}`, openedVideo.subscribed),
+  toggleLikeOrSubscription(`/subscriptions/${openedVideo.owner}`, openedVideo.subscribed),
 );
 $("comment").onsubmit = requireSignIn(postComment);
 $("delete").onclick = requireSignIn(deleteVideo);

@@ -2,7 +2,7 @@
 // target is an upstream, or a group of upstreams if there are many. Refused requests bounce off the
 // arch. The dots are generated at random from the current rates, so they are not actual requests.
 //
-// Defines: `drawFlow`.
+// Defines: `drawRequestFlow`.
 // Uses: `sum`, `interpolate`, `isHealthy`, `colorNameOf`, and `formatNumber` from page.js;
 // `FONT_FAMILY`, `palette`, `mixColors`, `withOpacity`, `prepareCanvas`, and `fillCircle` from
 // paint.js.
@@ -132,7 +132,7 @@ function opacityOfDot(dot) {
   return Math.min(1, dot.progress * 5);
 }
 
-function addDot(outcome) {
+function addRequestDot(outcome) {
   dots.push({
     ...outcome,
     // The height at which the dot flies, from 0 for the highest to 1 for the lowest.
@@ -154,21 +154,21 @@ function repeatOnAverage(average, action) {
 }
 
 // Adds the dots for the requests that arrive within `seconds` at the sample's rates.
-function spawnDots(sample, seconds) {
+function spawnRequestDots(sample, seconds) {
   const dotsPerRequest = Math.min(1, MAX_DOTS_PER_SECOND / (sample.allowed + sample.denied));
   const dotCountFor = (rate) => rate * dotsPerRequest * seconds;
 
-  repeatOnAverage(dotCountFor(sample.denied), () => addDot({ isDenied: true }));
+  repeatOnAverage(dotCountFor(sample.denied), () => addRequestDot({ isDenied: true }));
   for (const [targetIndex, { rate, failed }] of sample.targets.entries()) {
     repeatOnAverage(dotCountFor(rate), () => {
-      addDot({ targetIndex, hasFailed: Math.random() < failed / rate });
+      addRequestDot({ targetIndex, hasFailed: Math.random() < failed / rate });
     });
   }
 }
 
 // Moves a dot forward. A refused dot heats the arch when it hits it, and any other dot starts a
 // ripple when it arrives at its target.
-function advanceDot(dot, seconds) {
+function advanceRequestDot(dot, seconds) {
   const hadReachedArch = hasReachedArch(dot);
   dot.progress += seconds * dot.speed * PROGRESS_PER_SECOND;
 
@@ -179,9 +179,9 @@ function advanceDot(dot, seconds) {
   }
 }
 
-function animateDots(context, layout, seconds) {
+function animateRequestDots(context, layout, seconds) {
   for (const dot of dots) {
-    advanceDot(dot, seconds);
+    advanceRequestDot(dot, seconds);
     const { x, y } = positionOfDot(dot, layout);
     context.globalAlpha = opacityOfDot(dot);
     fillCircle(context, x, y, dot.radius, colorOfDot(dot));
@@ -193,7 +193,7 @@ function animateDots(context, layout, seconds) {
 
 // Draws the line from the arch to a target. The line grows wider with the target's request rate,
 // and is dashed unless the target is healthy.
-function drawLink(context, arch, target, position) {
+function drawLineToTarget(context, arch, target, position) {
   const start = { x: arch.x, y: arch.y - arch.innerRadius * 0.34 };
   const [, control1, control2, end] = curveToTarget(start, position);
 
@@ -282,18 +282,18 @@ function drawTarget(context, target, position, ripple, seconds) {
 }
 
 // Advances the animation by `seconds`, and draws one frame of it.
-function drawFlow(canvas, sample, seconds, { withDots }) {
+function drawRequestFlow(canvas, sample, seconds, { withDots }) {
   const { context, width, height } = prepareCanvas(canvas);
   const layout = layOutFlow(width, height, sample.targets.length);
   const { arch, targetPositions } = layout;
   archHeat = decay(archHeat, 0.97, seconds);
 
   for (const [index, target] of sample.targets.entries()) {
-    drawLink(context, arch, target, targetPositions[index]);
+    drawLineToTarget(context, arch, target, targetPositions[index]);
   }
 
-  if (withDots) spawnDots(sample, seconds);
-  animateDots(context, layout, seconds);
+  if (withDots) spawnRequestDots(sample, seconds);
+  animateRequestDots(context, layout, seconds);
   drawArch(context, arch);
 
   for (const [index, target] of sample.targets.entries()) {

@@ -207,7 +207,7 @@ function drawFrame(time) {
   if (prefersReducedMotion && time - lastPaintTime < SAMPLE_INTERVAL_MS) return;
   lastPaintTime = time;
 
-  drawFlow($("flow"), latest, seconds, { withDots: !prefersReducedMotion });
+  drawRequestFlow($("flow"), latest, seconds, { withDots: !prefersReducedMotion });
   drawCharts(latest);
 }
 
