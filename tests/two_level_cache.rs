@@ -119,8 +119,8 @@ async fn a_read_during_an_invalidation_caches_the_old_value_unless_redis_is_clea
         writer.shared = server.patient_connection().await;
         read(&reader, "Ada").await;
 
-        // `BLPOP` blocks the later commands on the writer's connection, which delays its `DEL`
-        // until the read is done.
+        // `BLPOP` blocks the later commands on the writer's connection. This delays the writer's
+        // `DEL` until the reader has finished its read.
         let delay = async { writer.shared.clone().blpop("read", 0.0).await.unwrap() };
         let invalidate = async {
             if is_redis_first {

@@ -1,4 +1,5 @@
-//! The cases to measure. There is one module for each area, and most areas cover one crate.
+//! The benchmarks, grouped into areas. Each area has its own module, and most areas cover one
+//! crate.
 
 pub mod balance;
 pub mod breaker;
@@ -19,7 +20,7 @@ pub mod trie;
 use crate::harness::case::Case;
 use crate::inputs::Inputs;
 
-/// A group of cases.
+/// A group of related benchmarks, each of which is a `Case`.
 #[derive(Debug)]
 pub struct Area {
     /// The name for `--area`.

@@ -11,9 +11,9 @@ enum Bar {
     Figure(f64),
     /// A multiple of the best result among the crates that we compare with (the peers).
     Times(f64),
-    /// At most 1.5 times the best peer's time, or the peer's time plus this many nanoseconds,
-    /// whichever is larger. No service would notice a smaller difference, and a larger one suggests
-    /// that we use the wrong data structure.
+    /// A time of at most 1.5 times the fastest competing crate's time, or that crate's time plus
+    /// this many nanoseconds, whichever is larger. No service would notice a smaller difference,
+    /// and a larger one suggests that we use the wrong data structure.
     Near(f64),
     /// The row is only informative, for example because no peer does the same work.
     NoGoal,
@@ -21,8 +21,8 @@ enum Bar {
 
 use Bar::{Figure, Near, NoGoal, Times};
 
-/// The goals, each with an area, a row name, and a bar. In a name, `*` matches any string. The
-/// first matching goal applies.
+/// The goals, each as a benchmark area, a pattern for row names, and the `Bar` to meet. In a
+/// pattern, `*` matches any string. The first matching goal applies.
 #[rustfmt::skip]
 const GOALS: &[(&str, &str, Bar)] = &[
     ("tasks", "whole service, lookups",         Times(1.10)),
@@ -52,8 +52,8 @@ const GOALS: &[(&str, &str, Bar)] = &[
     // gives each key a fixed share, and never forgets a key.
     ("breaker", "bulkhead, 1000 keys*",         NoGoal),
     ("tower", "bulkhead, against the same yield", Times(1.1)),
-    // These rows have no goal, because they only show what it costs that `BulkheadLayer` yields
-    // once to the runtime.
+    // These rows have no goal, because they only show the overhead of `BulkheadLayer` yielding once
+    // to the runtime.
     ("tower", "bulkhead, against no yield",     NoGoal),
     ("tower", "bulkhead, the yield in a runtime", NoGoal),
 
@@ -81,8 +81,9 @@ pub fn judge(row: &mut Row) {
     let goal = GOALS.iter().find(|(area, name, _)| *area == row.area && matches(name, &row.case));
     let bar = match (goal, row.unit) {
         (Some(&(.., bar)), _) => bar,
-        // Four million operations per second is enough, because even with the cheapest HTTP
-        // requests, 64 cores serve at most 3.8 million requests per second.
+        // The default goal for throughput is four million operations per second. That is enough,
+        // because even with the cheapest HTTP requests, 64 cores serve at most 3.8 million requests
+        // per second.
         (None, Unit::MegaOperationsPerSecond) => Figure(4.0),
         (None, Unit::NanosPerOperation) if !row.all.is_empty() => {
             Near(if row.area == "tower" { 60.0 } else { 25.0 })

@@ -138,7 +138,7 @@ impl Trace {
 /// Handles one request and returns whether it was a hit.
 type Request = Box<dyn FnMut(u64) -> bool>;
 
-/// A kind of cache.
+/// A cache implementation or eviction policy whose hit ratio can be measured.
 pub struct Kind {
     /// The name on the command line and in the table.
     pub name: &'static str,

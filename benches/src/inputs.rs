@@ -41,9 +41,9 @@ impl Inputs {
 #[derive(Clone, Debug)]
 pub struct Requests<K> {
     keys: Arc<[K]>,
-    /// The key of each request, copied so that the keys can be read in order. A real service has
-    /// just received its key, so fetching a key from memory must not take longer than the operation
-    /// that we measure.
+    /// A copy of the key for each request, so that the benchmark reads memory sequentially.
+    /// Fetching keys from random places in `keys` could take longer than the operation that we
+    /// measure. A real service does not pay that cost, because it has just received the key.
     requests: Arc<[K]>,
 }
 
@@ -57,8 +57,8 @@ impl<K: Clone + Send + Sync + 'static> Requests<K> {
 
     /// Requests the `r`-th most popular key with a probability in proportion to `1 / r`.
     pub fn zipf(keys: Arc<[K]>) -> Self {
-        // Shuffle the keys, so that the popular ones are spread over the table instead of being its
-        // first entries.
+        // Shuffle the keys. Otherwise, the most popular keys would be the first entries of `keys`,
+        // instead of being spread among the others.
         let mut places: Vec<usize> = (0..keys.len()).collect();
         SplitMix::new(SEED + 2).shuffle(&mut places);
         let ranks = zipf_ranks(keys.len(), 1.0).take(ORDER);
@@ -70,7 +70,8 @@ impl<K: Clone + Send + Sync + 'static> Requests<K> {
         &self.keys
     }
 
-    /// Creates a contestant that performs `operation` with the requested keys.
+    /// Creates a benchmark entry (a `Contestant`) that calls `operation` with the key of each
+    /// request.
     pub fn contestant(
         &self,
         name: impl Into<String>,

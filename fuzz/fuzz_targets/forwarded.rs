@@ -1,7 +1,7 @@
 #![no_main]
 
-//! A client cannot change the address that trusted proxies append to `Forwarded` or
-//! `X-Forwarded-For`.
+//! Checks that nothing a client writes in `Forwarded` or `X-Forwarded-For` can override the client
+//! address that trusted proxies append to the header.
 
 use std::net::{IpAddr, Ipv4Addr};
 

@@ -95,7 +95,7 @@ async fn a_client_that_keeps_canceling_does_not_harm_others_even_at_low_traffic(
 }
 
 #[tokio::test(start_paused = true)]
-async fn responses_whose_bodies_nobody_reads_still_keep_the_breaker_closed() {
+async fn successful_responses_keep_the_breaker_closed_even_if_their_bodies_are_never_read() {
     let network = Network::new(1, Algorithm::RoundRobin, false);
     let mut unread = Vec::new();
 

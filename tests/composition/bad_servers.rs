@@ -103,7 +103,7 @@ async fn servers_that_come_back_get_requests_again() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn many_failures_of_one_server_at_once_do_not_open_the_breaker() {
+async fn a_burst_of_failures_on_one_of_three_servers_does_not_open_the_breaker() {
     let network = Network::new(3, Algorithm::RoundRobin, false);
     network.set(1, Hangs);
     let times = join_all((0..300).map(|_| network.clone().time(get("/")))).await;
@@ -111,7 +111,7 @@ async fn many_failures_of_one_server_at_once_do_not_open_the_breaker() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_total_outage_opens_the_breaker_and_an_unfinished_stream_can_close_the_breaker() {
+async fn after_a_total_outage_a_stream_closes_the_breaker_before_the_stream_ends() {
     for condition in [Dead, Hangs, BreaksBodies, FailsInTrailers] {
         let network = Network::new(3, Algorithm::LeastConnections, false);
         network.set(3, condition);
@@ -126,7 +126,7 @@ async fn a_total_outage_opens_the_breaker_and_an_unfinished_stream_can_close_the
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_breaker_counts_a_broken_body_as_a_failure_and_a_long_stream_also_as_a_success() {
+async fn the_breaker_counts_a_broken_body_as_a_failure_and_a_running_stream_as_a_success() {
     let network = Network::new(1, Algorithm::RoundRobin, false);
     let counts = || (network.breaker().stats().calls, network.breaker().stats().failures);
 
@@ -256,7 +256,7 @@ async fn a_server_that_answers_503_does_not_keep_the_breaker_closed_while_others
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_error_names_the_status_if_the_breaker_opens_before_the_retry() {
+async fn the_error_names_the_failed_attempts_http_status_if_the_breaker_blocks_the_retry() {
     let network = Network::new(1, Algorithm::RoundRobin, false);
     network.set(1, Fails);
     let (result, ()) =

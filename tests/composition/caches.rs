@@ -31,9 +31,9 @@ fn seeds() -> Range<u64> {
 
 /// Asserts that at most 1% of the seeds violate a property.
 ///
-/// Also prints the seeds whose failures the simulator does not count as violations. With those
-/// seeds, the database keeps working on canceled queries, and the service without a cache fails at
-/// least as often.
+/// Also prints the excused seeds, which exceed a limit but do not count as violations. In those
+/// simulations, the database keeps working on canceled queries, and the service fails at least as
+/// often without a cache.
 fn simulate<C>(new_client: fn(Workload, Cluster) -> C)
 where
     C: AsyncFn(Call) -> bool + 'static,
@@ -60,11 +60,11 @@ where
 }
 
 #[test]
-fn a_cache_satisfies_no_harm_and_recovery_in_99_percent_of_simulations() {
+fn a_cache_has_the_no_harm_and_recovery_properties_in_99_percent_of_simulations() {
     simulate(stacks::cache);
 }
 
 #[test]
-fn the_cache_layer_satisfies_no_harm_and_recovery_in_99_percent_of_simulations() {
+fn cache_layer_has_the_no_harm_and_recovery_properties_in_99_percent_of_simulations() {
     simulate(stacks::layer);
 }

@@ -73,7 +73,7 @@ async fn few_requests_fail_before_a_server_that_breaks_response_bodies_is_ejecte
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_server_that_breaks_half_of_its_bodies_is_avoided() {
+async fn a_server_that_fails_midway_through_half_of_its_responses_is_avoided() {
     assert!((1..=120).contains(&first_minute(Condition::BreaksHalfOfBodies).await.failed));
 }
 

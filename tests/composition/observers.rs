@@ -7,7 +7,7 @@ use voussoir::cache::Cache;
 use voussoir::ratelimit::{RateLimiter, TokenBucket};
 
 #[test]
-fn every_observer_receives_the_events() {
+fn adding_a_second_observer_does_not_replace_the_first() {
     static HEARD: Mutex<Vec<u8>> = Mutex::new(Vec::new());
     fn hear(observer: u8) {
         HEARD.lock().unwrap().push(observer);

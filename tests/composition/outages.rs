@@ -75,10 +75,10 @@ async fn in_an_outage_callers_get_stale_values_and_the_backends_get_few_calls() 
     println!(
         "{delayed} of {callers} callers waited for a reload, and the backends got {calls} calls"
     );
-    // Each round is one iteration of the outer loop. The first round makes 10 loads with 3 attempts
-    // each. After that, two kinds of rounds alternate, up to 15 times each. In one kind, the first
-    // failed call opens the breaker. In the other, the breaker is half-open, and admits 5 probes
-    // plus every tenth caller. The other callers for the same key then wait for that caller's load.
+    // The outer loop above has 30 rounds. The first round makes 10 loads with 3 attempts each.
+    // After that, two kinds of rounds alternate, up to 15 times each. In one kind, the first failed
+    // call opens the breaker. In the other, the breaker is half-open, and admits 5 probes plus
+    // every tenth caller. The other callers for the same key then wait for that caller's load.
     assert!(calls <= 10 * 3 + 15 * (1 + 5 + 10));
     assert!(delayed <= 20 * (10 + 15 * (1 + 10)));
     service.assert_idle();

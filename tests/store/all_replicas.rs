@@ -19,7 +19,7 @@ use crate::troubles::RandomRings;
 const KEYS: Key = 8;
 
 #[test]
-fn without_versions_each_replica_has_the_last_write() {
+fn no_read_is_stale_in_a_store_with_unversioned_values() {
     assert_no_read_is_stale(Versions::Without);
 }
 
@@ -29,7 +29,7 @@ fn with_versions_no_read_is_stale_even_if_writes_overlap_or_are_reordered() {
 }
 
 #[test]
-fn deviating_from_the_guide_can_cause_a_stale_read() {
+fn each_listed_deviation_from_the_guide_can_cause_a_stale_read() {
     for mistake in [
         Mistake::SkipsStep(1),
         Mistake::SkipsStep(2),

@@ -127,7 +127,8 @@ impl Store<Cart> {
         self.servers[id].get(CART).cloned().unwrap_or_default()
     }
 
-    /// Trims a client's context to the writes that a quorum of replicas knows about.
+    /// Trims `seen`, the vector clock that a client has sent, to the writes that a quorum of
+    /// replicas knows about.
     fn trim(&self, rings: &Rings, seen: &VectorClock) -> WriteContext {
         if self.makes(Mistake::TrustsTheClientsContext) {
             return Cart::from_parts(seen.clone(), []).unwrap().write_context();

@@ -24,7 +24,7 @@ fn reads_are_correct_if_servers_reject_old_ring_versions() {
 /// With the ketama layout, keys also move between nodes that have not changed.
 #[test]
 #[cfg(feature = "ketama")]
-fn reads_are_correct_with_ketama() {
+fn reads_are_correct_during_migrations_with_the_ketama_ring_layout() {
     assert_promises_are_kept(AreRejected, RingLayout::Ketama, 10);
 }
 
@@ -52,7 +52,7 @@ fn reads_miss_writes_if_requests_for_the_old_ring_are_neither_awaited_nor_reject
 }
 
 #[test]
-fn reads_miss_writes_if_a_client_keeps_its_old_replica_plan_after_a_rejection() {
+fn reads_miss_writes_if_a_client_keeps_old_replicas_after_its_ring_version_is_rejected() {
     assert_a_write_is_missed(AreRejected, Mistake::RepeatsOnlyTheRejectedRequest);
 }
 
@@ -69,13 +69,13 @@ fn mistakes_in_recovering_from_a_failure_can_make_a_read_miss_a_write() {
 }
 
 #[test]
-fn a_failed_write_becomes_visible_if_hinted_handoff_keeps_its_hints() {
+fn a_failed_write_becomes_visible_if_the_coordinator_keeps_hints_for_that_write() {
     let violation = first_violation(AreAwaited, Mistake::KeepsHintsForAFailedWrite);
     assert!(matches!(violation, Violation::VisibleFailedWrite { .. }), "{violation}");
 }
 
 #[test]
-fn a_failed_write_becomes_visible_if_only_its_last_attempt_decides_the_outcome() {
+fn a_write_reported_as_failed_becomes_visible_if_its_earlier_attempts_are_ignored() {
     let violation = first_violation(AreRejected, Mistake::ForgetsEarlierAttempts);
     assert!(matches!(violation, Violation::VisibleFailedWrite { .. }), "{violation}");
 }

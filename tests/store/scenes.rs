@@ -19,7 +19,8 @@ use crate::mistake::Mistake;
 use crate::store::{Entry, Store};
 use crate::switch::{Step, Switch};
 
-/// Returns a store with the nodes a to d, of which a, b, and c are the cart's replicas.
+/// Returns a store with the nodes `a` to `d`, in which `a`, `b`, and `c` are the replicas of the
+/// shopping cart that the tests use.
 fn new_store(mistake: Option<Mistake>) -> Store<Cart> {
     Store::new(&ring_with_replicas(["a", "b", "c"]), Quorum::majority(3).unwrap(), mistake)
 }

@@ -223,7 +223,8 @@ impl Switch {
     }
 
     /// Deletes ranges on one node for `Step::Clear` or `Step::Release`. The node then gets a new
-    /// `Actor`, because it may have lost data that it wrote under the old one.
+    /// `Actor`, the id under which it writes versions, because it may have deleted versions that it
+    /// wrote under the old id.
     fn delete(
         &self,
         store: &mut Store<impl Entry>,
@@ -244,8 +245,8 @@ impl Switch {
     }
 }
 
-/// Returns the nodes to copy a range from: the transfer's `from`, or all other sources if that node
-/// is permanently lost.
+/// Returns the nodes to copy a range from. Normally, this is just `transfer.from()`. If that node
+/// is permanently lost, returns all other nodes in `transfer.sources()`.
 fn sources<'a>(store: &Store<impl Entry>, transfer: &'a Transfer) -> Vec<&'a str> {
     let from = transfer.from().expect("the old ring has nodes").id();
     let others = transfer.sources().iter().map(Node::id).filter(|&id| id != from);

@@ -177,7 +177,8 @@ impl<'a> History<'a> {
         }
     }
 
-    /// Ends a write that has missed its quorum after all of its replicas have responded or failed.
+    /// Ends a write that has not reached its quorum. Call this once all of the write's replicas
+    /// have responded or failed.
     fn give_up(&mut self, write: &Write<u64>) {
         let coordinator = self.random.choice(self.store.servers.keys()).unwrap().clone();
         self.store.keep_hints(&coordinator, write);

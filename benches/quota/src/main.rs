@@ -31,7 +31,8 @@ const PER_SECOND: u32 = 20;
 /// The number of retries that matches the 20 attempts of `Policy::batch`.
 const BATCH_RETRIES: u32 = 19;
 
-/// The waits that the guide suggests for an API that sends no `Retry-After`.
+/// How long `Policy::batch` is told to wait after a refusal that has no `Retry-After`. The guide
+/// suggests these values.
 const SUPPLIED_WAITS: [Duration; 2] = [Duration::from_secs(1), Duration::from_millis(250)];
 
 /// How long after the start an outage begins, and also how long it lasts.

@@ -154,7 +154,8 @@ fn random(end: usize) -> usize {
 
 /// Compares weighted round robins over backends with the weights 1 to 10.
 fn weighted_round_robin() -> Timed {
-    // weighted-rs clones the item that it picks, so its items are numbers instead of addresses.
+    // weighted-rs clones the item that it picks, so give it numbers, which are cheaper to clone
+    // than addresses.
     let mut smooth = SmoothWeight::new();
     (0..BACKENDS).zip(1..).for_each(|(backend, weight)| smooth.add(backend, weight));
     let smooth = Mutex::new(smooth);

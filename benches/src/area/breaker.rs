@@ -5,10 +5,10 @@
 //! open for an hour. Our breaker gets the same failure rate threshold as `recloser`. It also
 //! applies its default rule, which has to read the clock.
 //!
-//! Each peer has its own rows, because they do different amounts of work. The default policy of
-//! `failsafe` tracks the failure rate over a time window, as ours does. `recloser` tracks it over
-//! the most recent calls, and needs no clock. The simplest policy of `failsafe` only counts
-//! consecutive failures.
+//! Each competing breaker has its own rows in the results, because they do different amounts of
+//! work. The default policy of `failsafe` tracks the failure rate over a time window, as ours does.
+//! `recloser` tracks it over the most recent calls, and needs no clock. The simplest policy of
+//! `failsafe` only counts consecutive failures.
 
 use core::fmt;
 use core::hint::black_box;
@@ -58,9 +58,9 @@ fn bulkhead(name: &str, permits: u32) -> Timed {
     Timed::new(name, ours, vec![semaphore(permits)])
 }
 
-/// Measures a bulkhead that is shared between keys. The peer has one semaphore for all calls and a
-/// smaller one for each key, so that no key can take every permit. Unlike our bulkhead, the peer
-/// gives each key a fixed share, and never forgets a key.
+/// Measures a bulkhead that is shared between keys. We compare it with tokio semaphores: one for
+/// all calls and a smaller one for each key, so that no key can take every permit. Unlike our
+/// bulkhead, this setup gives each key a fixed share, and never forgets a key.
 fn keyed_bulkhead() -> Timed {
     const KEYS: usize = 1000;
 

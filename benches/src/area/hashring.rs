@@ -194,8 +194,9 @@ fn memory(nodes: u32) -> Computed {
     }
 }
 
-/// Computes the load of the busiest of 1,000 nodes. For our ring, the figure is exact. The other
-/// figures come from a sample of four million keys, which adds about 3% to their peaks.
+/// Computes the load of the busiest of 1,000 nodes, relative to the average. For our ring, the
+/// figure is exact. The other figures are estimated from four million keys, and sampling noise
+/// makes them about 3% too high.
 fn imbalance() -> [Computed; 3] {
     let computed = |name: &str, ours: Figure, peers: Vec<Figure>| Computed {
         name: format!("imbalance, 1000 nodes, {name}"),

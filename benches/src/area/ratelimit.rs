@@ -65,7 +65,7 @@ fn cases(inputs: &Inputs) -> Vec<Case> {
     cases
 }
 
-/// The limit of a case.
+/// The rate limit that all limiters in a benchmark case use.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Rule {
     /// A burst of 2^32 − 1 requests, then one per second. No key ever becomes idle, so no limiter
@@ -114,7 +114,8 @@ impl Rule {
         if self == Self::UsedUp { case.denied() } else { case }
     }
 
-    /// Creates a contestant. For `UsedUp`, it first makes the one request that the limit allows.
+    /// Wraps a limiter's `check` function for measuring. For `UsedUp`, it first makes the one
+    /// request that the limit allows.
     fn contestant(
         self,
         name: &str,
@@ -168,8 +169,9 @@ fn direct(rule: Rule) -> Case {
         .into()
 }
 
-/// Measures a check whose caller also wants the remaining tokens, for example for headers. The
-/// other rows only ask whether a request is allowed, so the compiler optimizes those numbers away.
+/// Measures a check whose caller also wants the number of remaining tokens, for example for
+/// headers. The other benchmarks only ask whether a request is allowed, so there the compiler can
+/// skip computing that number.
 fn with_figures() -> Case {
     let rule = Rule::Plenty;
     let ours = RateLimiter::new(rule.ours());
@@ -242,14 +244,15 @@ fn denied_at_a_real_rate_without_keys() -> Timed {
     Timed::new("direct deny, 100 per second", ours, vec![peer]).denied().single()
 }
 
-/// Creates a contestant that floods a limiter. It answers "yes" only for allowed requests beyond
-/// what [`REAL_RATE`] permits, so a correct limiter always answers "no".
+/// Creates a benchmark loop that floods a limiter. The loop returns how many more requests were
+/// allowed than [`REAL_RATE`] permits, which is 0 for a correct limiter.
 fn flooding(name: &str, check: impl Fn() -> bool + Send + Sync + 'static) -> Contestant {
     Contestant::looping(name, move |span| {
         let start = Instant::now();
         let allowed: u64 = span.indices().map(|_| u64::from(black_box(check()))).sum();
 
-        // The limiter is entitled to allow its burst, plus the rate for each second that has begun.
+        // A correct limiter may allow its initial burst, plus `REAL_RATE` requests for each second
+        // that has begun.
         let due = u64::from(REAL_RATE.get()) * (2 + start.elapsed().as_secs());
         allowed.saturating_sub(due)
     })

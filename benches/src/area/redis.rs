@@ -31,9 +31,10 @@ redis.call('SET', KEYS[1], '12345678', 'PX', ARGV[1])
 return { time[1] * 1000000 + time[2], state or '' }";
 
 const ROUNDS: usize = 15;
-/// Round trips per round, one after the other.
+/// The number of sequential calls in each round of the measurement.
 const ROUND_TRIPS: u32 = 400;
-/// Calls per round, from `TASKS` concurrent tasks.
+/// The number of calls that `TASKS` concurrent tasks make together in each round of the
+/// measurement.
 const CALLS: u32 = 6_400;
 const TASKS: u32 = 64;
 

@@ -182,8 +182,8 @@ fn texts<'a>(hits: impl Iterator<Item = Hit<'a>>) -> Vec<String> {
     hits.take(10).map(|hit| hit.key()).collect()
 }
 
-/// Measures the mean time for 20,000 prefixes of 1 to 8 characters. With only a few hundred, the
-/// data would stay in the CPU's caches.
+/// Measures the mean time to complete a prefix, over 20,000 prefixes of 1 to 8 characters. With
+/// only a few hundred prefixes, the data would stay in the CPU's caches.
 ///
 /// The strings are created lazily, after the timed benchmarks have run. Creating the strings frees
 /// millions of memory blocks, and `malloc` would sort those blocks during the first benchmark that

@@ -1,4 +1,4 @@
-//! Completes what you type.
+//! An interactive autocomplete demo, which shows the best completions for each query that you type.
 
 use std::io::{self, BufRead, Write};
 use std::path::PathBuf;
@@ -21,7 +21,7 @@ struct Options {
     /// Tolerate up to two typos, depending on the length of the query
     #[arg(long)]
     fuzzy: bool,
-    /// Ignore case, diacritics, and width
+    /// Ignore case, diacritics, and the difference between full-width and half-width characters
     #[arg(long)]
     fold: bool,
     /// Find the words of the query anywhere and in any order

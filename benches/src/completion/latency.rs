@@ -31,8 +31,8 @@ pub fn measure<T>(queries: &[String], query: impl Fn(&str) -> T) -> Latency {
             let start = Instant::now();
             black_box(query(black_box(text)));
             let time = start.elapsed().as_nanos() as f64;
-            // Discard the first round's times, because the caches are still cold. Keep times above
-            // a millisecond, where cold caches make little difference.
+            // Round 0 is a warm-up with cold caches, so discard its times. The exception is a query
+            // that takes over a millisecond, for which cold caches make little difference.
             if round > 0 || time > 1e6 {
                 times.push(time);
             }

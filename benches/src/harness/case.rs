@@ -1,8 +1,8 @@
 //! A case is one task that our implementation and each peer perform.
 //!
-//! A contestant contains its own loop, compiled for its operation, so that the harness makes one
-//! dynamic call for many operations. The scoreboard and the criterion benches run the same timed
-//! cases.
+//! Each implementation (a `Contestant`) contains its own loop, which is compiled for its operation.
+//! The harness therefore needs only one dynamic call to run many operations. The scoreboard and the
+//! criterion benches run the same timed cases.
 
 use alloc::rc::Rc;
 use core::cell::LazyCell;
@@ -37,8 +37,8 @@ pub struct Contestant {
 }
 
 impl Contestant {
-    /// Creates a contestant from a function that runs a whole span and returns how many operations
-    /// answered "yes".
+    /// Creates a contestant from a function that runs all operations in a `Span`, and returns how
+    /// many of them returned `true`.
     pub fn looping(
         name: impl Into<String>,
         run: impl Fn(Span) -> u64 + Send + Sync + 'static,
@@ -84,7 +84,7 @@ impl Contestant {
         &self.name
     }
 
-    /// Runs the operations of `span` and returns how many answered "yes".
+    /// Runs the operations of `span`, and returns how many of them returned `true`.
     pub fn run(&self, span: Span) -> u64 {
         (self.run)(span)
     }
@@ -115,13 +115,12 @@ pub struct Timed {
     pub floor: Option<Floor>,
     /// Whether to add a row that shows the allocations per operation.
     pub allocations: bool,
-    /// The minimum length of a round.
+    /// The minimum time for which each contestant runs in one round of measurement.
     pub min_length: Duration,
 }
 
 impl Timed {
-    /// Creates a case that runs with one thread and with two, where every operation must answer
-    /// "yes".
+    /// Creates a case that runs with one thread and with two. Every operation must return `true`.
     pub fn new(name: impl Into<String>, ours: Contestant, peers: Vec<Contestant>) -> Self {
         Self {
             name: name.into(),
@@ -135,7 +134,7 @@ impl Timed {
         }
     }
 
-    /// Expects every operation to answer "no".
+    /// Expects every operation to return `false`, as a rate limiter does when it denies a request.
     #[must_use]
     pub fn denied(mut self) -> Self {
         self.answer = false;
@@ -149,7 +148,7 @@ impl Timed {
         self
     }
 
-    /// Shows `floor` beside the rows.
+    /// Sets a baseline operation, whose time is shown beside the case's rows as a lower bound.
     #[must_use]
     pub fn floor(mut self, floor: Floor) -> Self {
         self.floor = Some(floor);
@@ -163,8 +162,8 @@ impl Timed {
         self
     }
 
-    /// Sets the minimum length of a round, for operations that a short round would not measure
-    /// accurately.
+    /// Sets the minimum time for which each contestant runs in one round of measurement. Use this
+    /// for operations that a short run would not measure accurately.
     #[must_use]
     pub fn min_length(mut self, length: Duration) -> Self {
         self.min_length = length;
@@ -256,7 +255,7 @@ impl fmt::Debug for Figure {
     }
 }
 
-/// One benchmark in an area, such as `ratelimit`.
+/// One benchmark. Cases are grouped into areas, such as `ratelimit`.
 #[derive(Debug)]
 pub enum Case {
     /// A task that is timed.
@@ -292,7 +291,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn memory_counts_only_bytes_that_stay_allocated() {
+    fn the_memory_figure_counts_only_bytes_that_stay_allocated() {
         let figure = Figure::memory("vec", 10, || {
             drop(vec![0_u8; 999]);
             vec![0_u64; 10]

@@ -1,5 +1,5 @@
 //! Floors, which are lower bounds on the time that any implementation of a task needs. They are
-//! measured in the same run as the contestants.
+//! measured in the same run as the implementations being compared (the contestants).
 
 use core::hint::black_box;
 use core::sync::atomic::{AtomicU64, Ordering};

@@ -139,7 +139,8 @@ impl<'a> Lane<'a> {
         rate
     }
 
-    /// Runs the operations and returns whether all answers are right.
+    /// Runs the operations in `span`, and returns whether each of them returned the expected
+    /// `answer`.
     fn work(&self, span: Span) -> bool {
         self.contestant.run(span) == if self.answer { span.count as u64 } else { 0 }
     }

@@ -93,7 +93,8 @@ pub struct Row {
     pub peer: String,
     /// `ours / best`, or null if there is no peer or the best is zero.
     pub ratio: Option<f64>,
-    /// The result for the least work that any implementation must do, such as reading a clock.
+    /// A baseline for comparison: the result for only the work that no implementation can avoid,
+    /// such as reading a clock.
     pub floor: Option<f64>,
     /// The goal that was set before the measurement.
     pub bar: String,

@@ -113,7 +113,7 @@ fn retry_call_if_has_the_same_delays_and_result_as_the_backon_crate() {
 }
 
 #[tokio::test]
-async fn retry_after_extends_the_delay_like_adjust_in_the_backon_crate() {
+async fn retry_after_extends_the_delay_like_the_backon_crates_adjust_method() {
     let mut theirs = Vec::new();
     let call = (async || FAILURE).retry(ExponentialBuilder::new()).sleep(|_| ready(()));
     let call = call.adjust(|(), delay| Some(delay? + 2 * SECOND));
@@ -249,7 +249,7 @@ async fn the_recloser_crate_opens_one_call_later_than_our_breaker() {
 }
 
 #[test]
-fn an_outage_after_healthy_calls_opens_the_breaker_no_later_than_the_recloser_crate() {
+fn an_outage_after_healthy_calls_opens_the_breaker_as_soon_as_with_the_recloser_crate() {
     for calls_per_second in [1, 20, 1_000, 10_000] {
         let clock = ManualClock::new();
         let theirs = Recloser::custom().error_rate(0.5).closed_len(100).open_wait(HOUR).build();

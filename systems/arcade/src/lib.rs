@@ -47,7 +47,8 @@ use system::System;
 use tickets::Tickets;
 use traffic::Traffic;
 
-/// Runs the program of this process: the arcade, or one of its systems.
+/// Runs the arcade. In a child process that the arcade has started, runs one of the example systems
+/// instead.
 pub fn main() -> ExitCode {
     if let Some(entry) = child::wanted() {
         return child::run(entry);
@@ -71,8 +72,8 @@ async fn run(options: &Options) -> Result<(), Error> {
     let secrets = Secrets::open(&options.directory().join("secrets"))?;
     let gateway = routing::start(options, &secrets).await?;
 
-    // The gateway runs in this process, so call `join` here to make the gateway's pages link back
-    // to the arcade.
+    // Tell the gateway that it is part of an arcade, so that its pages link back to the arcade's
+    // page. `join` applies to the whole process, and the gateway runs in this process.
     common::arcade::join(common::arcade::Arcade { address: gateway.address(), ticket_token: None });
 
     let mut systems = Vec::new();

@@ -104,9 +104,9 @@ mod tests {
             RequestCounts { requests: 200, failures: 4, canceled: 3, ..RequestCounts::default() };
         // These three buckets count the latencies up to 1 ms, 10 ms, and 1 s.
         [counts.latencies[0], counts.latencies[7], counts.latencies[21]] = [197, 1, 2];
-        // `push` reports these counts for two routes, hence the rate of 400. A 1% error budget
-        // allows 2 failures in 200 requests. Each route has 1 failure that was not a cancellation,
-        // so half of the budget is left.
+        // `push` reports these counts for two routes, so the rate is 400. A 1% error budget allows
+        // each route 2 failures in its 200 requests. Only 1 of the 4 failures was not a
+        // cancellation, so half of the budget is left.
         assert_eq!(push(1, counts), Metrics { rate: 400.0, p99: Some(10.0), budget: 0.5 });
 
         for second in 2..60 {

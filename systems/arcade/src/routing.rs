@@ -21,8 +21,8 @@ const COMMON: &str = "
     client.trusted_proxies = ['127.0.0.1/32']
 ";
 
-/// The systems whose uploads the gateway streams instead of buffering, because they can exceed a
-/// client's disk quota or are resumable.
+/// The systems whose uploads the gateway streams instead of buffering. Their uploads are resumable,
+/// or can exceed the disk space that the gateway allows for buffering (`bounds.disk_per_client`).
 const STREAMS_UPLOADS: [&str; 2] = ["files", "video"];
 
 pub(crate) async fn start(options: &Options, secrets: &Secrets) -> Result<Gateway, Error> {

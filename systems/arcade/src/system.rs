@@ -24,8 +24,8 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(40);
 /// How long to wait for the rest of the log after a process has exited.
 const LAST_LINES: Duration = Duration::from_secs(5);
 
-/// An extra hint for port conflicts in `kv`. A node's address is its name in the hash ring, so an
-/// existing store cannot change its ports.
+/// Advice that is added to the error message if a port of `kv` is taken. An existing store cannot
+/// change its ports, because a node's address is its name in the hash ring.
 const KV_KEEPS_PORTS: &str = "A store that has run before keeps its ports, \
                               so also start a new one with --set kv.data=DIRECTORY";
 
@@ -189,9 +189,9 @@ async fn pass_on_log(name: &'static str, log: ChildStderr) -> Option<String> {
         let line = String::from_utf8_lossy(&line);
         error = error.or_else(|| line.strip_prefix("error: ").map(String::from));
 
-        // Write on a blocking thread, because the write blocks if nobody reads the arcade's
-        // standard error. The system then drops log lines, but the gateway, which runs in this
-        // process, keeps working.
+        // Write on a blocking thread, because the write blocks if nobody reads our standard error.
+        // The child process then drops log lines, but the gateway, which runs in this process,
+        // keeps working.
         let line = format!("{name:>9} | {line}\n");
         let _ = spawn_blocking(move || io::stderr().write_all(line.as_bytes())).await;
     }

@@ -113,8 +113,9 @@ impl App {
     /// changes.
     async fn listen(&self) {
         let mut events = self.hints.subscribe();
-        // `Event::Lost` normally triggers the first exchange of presence, but we miss that event if
-        // Redis connected before we subscribed. So start one exchange unconditionally.
+        // Nodes normally exchange their lists of online users on `Event::Lost`, which also fires
+        // when Redis first connects. We miss that event if Redis connected before we subscribed, so
+        // start one exchange now.
         self.presence.synchronize();
 
         loop {

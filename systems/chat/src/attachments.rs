@@ -50,7 +50,7 @@ pub(crate) struct Upload<'a> {
     pub(crate) owner: &'a UserName,
     pub(crate) conversation: ConversationId,
     pub(crate) media_type: String,
-    /// The size that the client has announced, or 0.
+    /// The size in bytes that the client has announced, or 0 if it has announced none.
     pub(crate) announced: u64,
 }
 

@@ -39,8 +39,8 @@ const CHECK_EVERY: Duration = Duration::from_secs(1);
 /// successful check. One would be enough if messages were always committed in timestamp order.
 const KEPT_WITNESSES: usize = 64;
 
-/// A cap on the witnesses, which bounds memory use if checks keep failing while messages still
-/// flow.
+/// The maximum number of witnesses (messages that must still be in the database). Only a successful
+/// check prunes them, so this bounds memory use if checks keep failing.
 const MAX_WITNESSES: usize = 20_000;
 
 /// An identifier for a period of the database's history in which no sequence number was used twice.
@@ -151,9 +151,9 @@ impl Failover {
         former_names: &HashSet<String>,
     ) -> Result<Lineage, DbError> {
         let stored = failovers::lineage(&self.db).await?;
-        // Each loss of commits gives the lineage a new name. If an earlier name is back, a second
-        // failover has lost the renaming itself. Rename it in that case, too, or an old epoch would
-        // become valid again.
+        // The lineage gets a new name after each loss of commits. If the database has one of the
+        // former names again, a second failover has lost the commit that renamed the lineage.
+        // Choose a new name in that case, too, or an old epoch would become valid again.
         let needs_new_name = former_names.contains(&stored.name)
             || (stored == *current && self.has_lost_commits().await?);
         if !needs_new_name {

@@ -99,8 +99,8 @@ impl Fanout {
                     let members = Arc::new(members.remove(id).unwrap_or_default());
                     self.add(id, Snapshot { head: *head, members })
                 }));
-                // Hints are ignored for conversations without a snapshot, so we may have missed one
-                // while loading. Refresh the new snapshot to catch up.
+                // A hint about a change is ignored if its conversation has no snapshot, so we may
+                // have missed a change while loading. Refresh the new snapshot to catch up.
                 self.mark_stale(id);
             }
         }
@@ -166,9 +166,9 @@ impl Fanout {
 
             if head.last_seq < old.head.last_seq || head.members_version < old.head.members_version
             {
-                // A counter has gone backward, so the database has lost commits. Reporting that
-                // starts a new epoch, which discards all snapshots. If our snapshot is already
-                // gone, the loss was reported during our query, so do not start yet another epoch.
+                // A counter has gone backward, so the database has lost commits. `report_loss`
+                // causes all snapshots to be discarded. If our snapshot is already gone, the loss
+                // was handled while our query ran, so do not report the loss again.
                 if self.snapshot(&id).is_some_and(|current| Arc::ptr_eq(&current, snapshot)) {
                     self.failover.report_loss();
                 }
@@ -191,8 +191,8 @@ impl Fanout {
         Ok(())
     }
 
-    /// Finds the changes whose hint was lost or whose refresh failed, and drops the snapshots that
-    /// nobody needs.
+    /// Checks the database for changes that this node has missed, because a hint was lost or a
+    /// refresh failed. Also drops the snapshots that nobody needs.
     async fn poll(&self) -> Result<(), DbError> {
         let now = Instant::now();
         let mut known = Vec::new();

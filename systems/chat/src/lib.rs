@@ -64,8 +64,8 @@ use common::{Error, Running, Server};
 use app::App;
 pub use options::Options;
 
-/// The timeout for flushing receipts at shutdown. If they are lost, apps merely get some messages
-/// again.
+/// The timeout for storing the queued delivery receipts at shutdown. If the receipts are lost,
+/// clients merely receive some messages again.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Starts the service.

@@ -155,8 +155,9 @@ impl Memberships {
             // could make unread messages count as read by removing a member and then adding that
             // member again.
             Some((receipt, false)) => receipt,
-            // Count the history as read for a new member. The group's receipt is that of its
-            // slowest member, so old messages would otherwise become unread again.
+            // Mark the existing messages as read by the new member. A group's read receipt shows
+            // how far its slowest member has read, so old messages would otherwise become unread
+            // again.
             None => Receipt::read(group.last_seq),
         };
 

@@ -85,14 +85,16 @@ impl Publisher {
         let stored = draft.store(&mut tx, conversation, sender, seq).await;
         let at = match stored {
             Ok(at) => at,
-            // The draft may be a retry of a stored message. A retry must get the original's number,
-            // even if the sender has been blocked or removed since then.
+            // Storing may have failed because the draft is a retry of a stored message. A retry
+            // must get the original's sequence number, even if the sender has been blocked or
+            // removed since then.
             Err(problem) => {
                 return draft.find_original(tx, conversation, sender).await?.ok_or(problem);
             }
         };
 
-        // The job is part of the transaction (a transactional outbox), so no crash can lose it.
+        // Enqueue the job for push notifications in the same transaction as the message (a
+        // transactional outbox), so that a crash cannot lose the job.
         if let Some(pushes) = &self.pushes {
             jobs::enqueue(&mut tx, pushes.round_for(conversation, seq)).await?;
         }

@@ -149,8 +149,9 @@ impl Pushes {
         if let Some(next) = pushes::first_after(&mut tx, id, pushed).await? {
             let age = Duration::from_millis(next.age.try_into().unwrap_or(0));
             let wait = self.delay.saturating_sub(age).max(pause.min(MAX_PAUSE));
-            // Pass the trace on only if the next round is for the same message as this one. That
-            // happens when this round ran during the pause, and so could not send anything.
+            // Pass the trace on only if the next round is for the same message as this round. That
+            // happens when this round ran before the pause between rounds was over, and so could
+            // not send anything.
             let traceparent = round.traceparent.clone().filter(|_| next.seq == round.seq);
             let round = Round { id: id.clone(), seq: next.seq, traceparent };
             new_jobs.push(round.after(wait).owner(next.sender.client()));

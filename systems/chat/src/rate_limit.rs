@@ -71,13 +71,15 @@ impl RateLimits {
             // Nobody types 20 commands per second. The burst is for an app that reconnects and
             // sends many receipts at once.
             commands: RateLimiter::new(TokenBucket::per_second(20).burst(2000)),
-            // An app with 200 conversations subscribes to 400 channels each time it connects. This
-            // limit lets the app reconnect 20 times in a row, and then once per second.
+            // An app with 200 conversations subscribes to 400 channels (messages and receipts) each
+            // time it connects. This limit lets the app reconnect 20 times in a row, and then once
+            // per second.
             subscriptions: RateLimiter::new(TokenBucket::per_second(500).burst(8200)),
-            // Rejections are cheap, so only a flood of them is slowed down.
+            // Rejecting a command is cheap, so this limit slows a user's sockets down only if the
+            // user causes a flood of rejections.
             rejections: RateLimiter::new(TokenBucket::per_second(1000).burst(2000)),
-            // The queue is long enough for all members of a large group to write at once. Its
-            // timeout is the same as that for waiting for the database.
+            // The queue is long enough for all members of a large group to write at once. A write
+            // waits here for up to 10 s, as long as it would wait for the database.
             writers: writers.queue(10_000, Duration::from_secs(10)).build(),
         })
     }

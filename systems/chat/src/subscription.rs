@@ -1,6 +1,6 @@
-//! The position of a socket in a conversation. It is a cursor and not a queue, so it cannot
-//! overflow, and it cannot skip or repeat a message. New messages, recovery after a lost
-//! connection, and the start of an app all move this cursor.
+//! A subscription tracks how far a socket has got in a conversation. It is a cursor and not a
+//! queue, so it cannot overflow, and it cannot skip or repeat a message. The same cursor delivers
+//! new messages, and catches up after a lost connection or when an app starts.
 
 use std::ops::RangeInclusive;
 
@@ -28,8 +28,8 @@ pub(crate) enum Topic {
 pub(crate) struct Subscription {
     pub(crate) channel: Channel,
     snapshot: SharedSnapshot,
-    /// The lowest version of the member list that this subscription has not processed yet. We do
-    /// not look for the subscriber in snapshots with a lower version, because those may be from
+    /// The lowest version of the member list that this subscription has not processed yet.
+    /// Snapshots with a lower version are not used to check membership, because they may be from
     /// before the subscriber joined.
     next_version: MembersVersion,
     is_member: bool,

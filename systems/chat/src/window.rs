@@ -14,14 +14,16 @@ pub(crate) const IDLE_PING: Duration = Duration::from_secs(25);
 /// The time in which a client must read a frame, or answer a ping.
 pub(crate) const READ_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// The time between the pings of a busy socket. A pong for each message would double the traffic.
+/// The time between the pings of a busy socket. Pinging after every message instead would double
+/// the traffic.
 const BUSY_PING: Duration = Duration::from_millis(500);
 
 const MAX_UNCONFIRMED_BYTES: usize = 32 * 1024;
 
 pub(crate) struct Window {
     pinged_at: Instant,
-    /// The bytes that were sent before the unanswered ping, or `None` if no pong is expected.
+    /// The number of bytes that the next pong will confirm, because they were sent before its ping.
+    /// `None` if no pong is expected.
     before_ping: Option<usize>,
     after_ping: usize,
 }

@@ -44,8 +44,8 @@ pub struct Source {
 #[derive(Default)]
 struct Report {
     text: String,
-    /// The number of objects that the live database refers to, but that are missing from the source
-    /// as well.
+    /// The number of objects that the live database refers to, but that are missing from both the
+    /// backup and the original data.
     lost: usize,
 }
 

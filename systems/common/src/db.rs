@@ -340,7 +340,8 @@ impl Db {
         self.query(sql).await?.decode().collect()
     }
 
-    /// Waits for the client's turn, and begins a transaction.
+    /// Begins a transaction, after waiting for a connection in the fair queue that all clients
+    /// share.
     ///
     /// # Errors
     ///
@@ -386,8 +387,9 @@ impl Db {
         Ok(())
     }
 
-    /// Makes sure that either all nodes that use this database have Redis, or this node is the only
-    /// one. Call it at startup if running two nodes without Redis would lose data.
+    /// Checks that this node may run alongside the other nodes that use this database: several
+    /// nodes are allowed only if all of them have Redis. Call it at startup if running two nodes
+    /// without Redis would lose data.
     ///
     /// The check only compares `has_redis`, so a node can start while Redis is unreachable. A
     /// crashed node does not prevent a start either: each node holds a lock, which is released when
@@ -421,7 +423,7 @@ impl Db {
         self.start(Work::Statement(statement)).await?.await
     }
 
-    /// Waits for the client's turn, and starts a write.
+    /// Starts a write, after waiting for a connection in the fair queue that all clients share.
     async fn start(&self, work: Work) -> Result<Outcome, DbError> {
         if self.shared.health.is_displaced() {
             return Err(DbError::unavailable(nodes::CONFLICT).counted());

@@ -52,7 +52,8 @@ pub fn may_use_reserve() -> bool {
     MAY_USE_RESERVE.try_with(|may| *may).unwrap_or(false)
 }
 
-/// Lets `work` use the reserved disk space if the running task may use it.
+/// Passes the current task's permission to use the reserved disk space on to `work`, which may then
+/// run in another task.
 pub(crate) fn inherit<F: Future>(work: F) -> impl Future<Output = F::Output> {
     MAY_USE_RESERVE.scope(may_use_reserve(), work)
 }

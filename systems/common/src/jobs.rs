@@ -133,9 +133,9 @@ impl Jobs {
 
     /// Runs the jobs of a type in the background, until the shutdown.
     ///
-    /// An attempt runs in a task of its own, as the [`Client`](crate::client::Client) that owns the
-    /// job. It fails if the handler returns an error, panics, or times out. It is canceled if
-    /// another worker has taken over the job.
+    /// Each attempt runs in a task of its own, on behalf of the [`Client`](crate::client::Client)
+    /// that owns the job. The attempt fails if the handler returns an error, panics, or times out.
+    /// The attempt is canceled if another worker has taken over the job.
     pub fn spawn<J, F>(
         &self,
         options: QueueOptions,
@@ -153,8 +153,8 @@ impl Jobs {
     /// Like [`spawn`](Self::spawn), but the handler gets 1 to `size` jobs, so that it can read and
     /// [finish](finish_all) them together. It never waits for a batch to fill.
     ///
-    /// The handler's result applies to each job that it has neither finished nor
-    /// [failed](Attempt::fail) individually.
+    /// The handler's result applies to all jobs in the batch, except those that the handler has
+    /// already finished or [failed](Attempt::fail) individually.
     pub fn spawn_batches<J, F>(
         &self,
         options: QueueOptions,

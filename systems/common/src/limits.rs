@@ -43,9 +43,9 @@ impl ForgottenKeys {
 
 /// Connects to Redis. If Redis is down, returns a handle that connects later.
 ///
-/// The library logs the start and the end of each outage. In addition, this logs calls that fail
-/// while Redis is available, for example because a key has the wrong type. It logs at most one of
-/// those per second.
+/// `voussoir::redis` already logs the start and the end of each outage. The returned handle also
+/// logs calls that fail while Redis is available, for example because a key has the wrong type. It
+/// logs at most one such failure per second.
 ///
 /// # Errors
 ///

@@ -82,7 +82,7 @@ pub struct Objects(Arc<Shared>);
 #[derive(Debug)]
 struct Shared {
     store: Arc<dyn ObjectStore>,
-    /// `None` for S3.
+    /// The directory that holds the objects, or `None` if they are in S3.
     directory: Option<PathBuf>,
     layout: Layout,
     /// This database's identity as an owner. The database owns the objects if the marker file
@@ -325,9 +325,9 @@ impl Objects {
             .ok_or_else(|| ObjectError::Foreign(name.into()))
     }
 
-    /// Returns the path for `name` if this database is allowed to write it. A database that is not
-    /// the owner can only add new objects, because replacing an object destroys it just as deleting
-    /// does.
+    /// Returns the path for `name` if this database is allowed to write that object. A database
+    /// that does not own the storage location can add objects but not replace them, because
+    /// replacing an object destroys its old content.
     async fn writable(&self, name: &str) -> Result<Path> {
         let path = self.own_path(name)?;
         self.check_mounted().await?;

@@ -1,4 +1,4 @@
-//! A page for the browser: one document that loads nothing from elsewhere.
+//! Builds a web page as a single HTML document that loads nothing from other sites.
 
 use axum::body::Bytes;
 use axum::response::{Html, IntoResponse, Response};

@@ -66,13 +66,15 @@ impl Quota {
         Ok(db.optional(select).await?.unwrap_or(0))
     }
 
-    /// Fails if an object would not fit now. Use it to reject an upload before its body is read.
+    /// Fails if an object of `size` bytes would exceed the account's quota right now. Use this
+    /// method to reject an upload before its body is read.
     pub async fn check(self, db: &Db, account: &str, size: u64) -> Result<(), QuotaError> {
         let total = self.used(db, account).await?.saturating_add(size.max(MIN_SIZE));
         if total <= self.limit { Ok(()) } else { Err(self.exceeded()) }
     }
 
-    /// Adds an object of `size` bytes to the usage, unless it does not fit.
+    /// Adds an object of `size` bytes to the account's usage, counting it as at least `MIN_SIZE`.
+    /// Fails without charging anything if that would exceed the quota.
     pub async fn charge(self, tx: &mut Tx, account: &str, size: u64) -> Result<(), QuotaError> {
         let size = size.max(MIN_SIZE);
         if size > self.limit {

@@ -50,8 +50,8 @@ fn cluster(text: &str) -> Result<Uri, &'static str> {
 }
 
 impl Registration {
-    /// Registers the system at `address`, and keeps trying while the gateway is down. Returns a
-    /// future that ends the registration.
+    /// Registers this server's `address` with the gateway, and keeps trying while the gateway is
+    /// down. Returns a future that ends the registration, or `None` if `--register` is not set.
     pub(crate) async fn start(
         self,
         address: SocketAddr,

@@ -5,7 +5,7 @@
 //! the server. The routes here only declare their cost in rate limit tokens, and the OAuth scope
 //! that they need.
 
-// What the handlers share.
+// Code that the handlers share.
 mod access;
 mod entities;
 mod multipart;

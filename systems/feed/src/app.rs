@@ -1,4 +1,4 @@
-//! The parts of a node, which all requests share.
+//! The state that all requests on a node share.
 
 use common::accounts::{self, Accounts};
 use common::{Db, Error, OptionalRedis, jobs, quota};

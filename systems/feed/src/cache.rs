@@ -169,8 +169,8 @@ struct Locked {
 }
 
 impl Change {
-    /// Locks a user's row. By convention, this lock also protects the user's list of followers, and
-    /// the user's posts in those followers' timelines.
+    /// Locks a user's row. By convention, code also holds this lock while it changes the user's
+    /// list of followers, or the user's posts in those followers' timelines.
     pub(crate) async fn lock_user(&mut self, id: UserId) -> Result<User> {
         self.locked.users.push(id);
         db::users::lock(&mut self.tx, id).await?.ok_or(FeedError::NotFound("user"))

@@ -19,7 +19,7 @@ use crate::user::UserId;
 
 const ADA: UserId = UserId(1);
 const BOB: UserId = UserId(2);
-/// The celebrity.
+/// The demo's celebrity, who has up to 20,000 followers.
 const STELLA: UserId = UserId(3);
 
 /// The number of users that one SQL statement inserts.
@@ -28,8 +28,8 @@ const BATCH: usize = 500;
 /// The age of the oldest post, in milliseconds.
 const HISTORY: i64 = 48 * 3600 * 1000;
 
-/// The timeout for one SQL statement. It is long because if a second node starts while the demo is
-/// being generated, that node waits for the lock in a single statement.
+/// The timeout for one SQL statement. It is long because a node holds a lock while it generates the
+/// demo. If a second node starts meanwhile, a single statement has to wait for that lock.
 const TIMEOUT: Duration = Duration::from_secs(600);
 
 const NAMES: [&str; 12] = [

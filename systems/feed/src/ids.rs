@@ -1,4 +1,4 @@
-//! Ids that become visible in ascending order, and the pages that rely on that.
+//! Ids that become visible in ascending order, and the pagination that relies on this order.
 //!
 //! A client polls for "everything after the newest id that I have seen" (`min_id`). If each node
 //! made its own ids, a slow transaction could commit id 7 after a client has seen id 8, and that

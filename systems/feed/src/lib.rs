@@ -22,7 +22,7 @@
 
 #![forbid(unsafe_code)]
 
-// The modules described above.
+// The modules for the eight design ideas.
 mod cache;
 mod fanout;
 mod ids;

@@ -63,7 +63,8 @@ impl MediaStore {
         permit.map_err(|error| problem::busy("uploads", error).into())
     }
 
-    /// Stores a file. It is hidden until [`db::media::save`] completes its row.
+    /// Stores a file. The file stays hidden until the caller completes its database row with
+    /// [`db::media::save`].
     pub(crate) async fn store(
         &self,
         owner: UserId,

@@ -107,8 +107,8 @@ async fn claim_key(
     }
 }
 
-/// Counts a reply or a boost as a reaction to its target, and notifies the users whom the post
-/// concerns.
+/// Counts a reply or a boost as a reaction to the `target` post. Notifies the target's author, and
+/// the users whom `post` mentions.
 async fn count_and_notify(tx: &mut Tx, post: &Post, target: Option<&Post>) -> Result<()> {
     let cursor = Cursor(post.id.0);
     let mut recipients: Vec<_> = post.content.mentions.iter().map(|&(user, _)| user).collect();
@@ -160,8 +160,7 @@ pub(crate) async fn unboost(app: &App, user: UserId, original: PostId) -> Result
     change.commit().await
 }
 
-/// Returns whether a post counts as a boost or as a reply among the reactions to the post that it
-/// refers to.
+/// Returns the kind of reaction that `post` is to the post that it refers to: a boost or a reply.
 fn reaction_of(post: &Post) -> Reaction {
     if post.boost_of.is_some() { Reaction::Boost } else { Reaction::Reply }
 }

@@ -25,8 +25,8 @@ pub(crate) fn layer(limit: Limit, redis: &OptionalRedis, db: &Db) -> Result<Rate
         // Put the database's id in the name, because two deployments can share a Redis server and
         // have users with the same id.
         let name = format!("feed-changes-{}", db.identity().id);
-        // Let checks wait a long time in the Redis client's queue. If a busy node cannot send a
-        // check in time, the user's request is rejected.
+        // Let checks wait up to 10 s in the Redis client's queue. With a short timeout, a busy node
+        // could fail to send a check in time, and would then reject the user's request.
         let redis = redis.clone().with_queue_timeout(std::time::Duration::from_secs(10));
         let limiter = SharedLimiter::builder(name, limit).build(&redis)?;
         return Ok(RateLimitLayer::by_key(limiter, user).headers(HEADERS));

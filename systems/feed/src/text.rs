@@ -87,8 +87,8 @@ pub(crate) fn html(content: &Content, origin: &str) -> String {
                     None => html.write_str(source),
                 }
             }
-            // A post that was stored without hashtags does not appear in any hashtag's timeline, so
-            // do not link to one.
+            // If the stored `hashtags` list is empty, the post does not appear in any hashtag's
+            // timeline, so write the hashtag as plain text instead of a link.
             Token::Hashtag(_) if content.hashtags.is_empty() => html.write_str(source),
             Token::Hashtag(name) => write!(
                 html,

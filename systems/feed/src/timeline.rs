@@ -31,8 +31,8 @@ pub(crate) async fn page(db: &Db, reader: UserId, window: Window) -> Result<Vec<
         return Ok(page);
     }
 
-    // The page reaches back before the horizon, where timelines have been trimmed, so pull from all
-    // authors instead. That is slower, but few readers go back this far.
+    // The page reaches back to posts that have been trimmed from timelines, so read the posts of
+    // all followed authors directly instead. That is slower, but few readers go back this far.
     db::timelines::merge(db, reader, window, Pull::Everything).await
 }
 

@@ -15,8 +15,9 @@ use crate::{dedup, files, quota};
 
 pub(crate) const MAX_COPIES: usize = 100;
 
-/// Saves a file that a device has edited, starting from the content `base`. If the path now has
-/// different content, saves the file as a conflict copy next to it.
+/// Saves a file that a device has edited. `base` is the content from which the device started. If
+/// the path has different content by now, saves the edited file as a conflict copy next to the
+/// existing one.
 ///
 /// A file that was deleted meanwhile is recreated, with its folders. The request is idempotent.
 pub(crate) async fn save_or_copy(
@@ -56,8 +57,9 @@ pub(crate) fn too_many_copies() -> Error {
     Error::TooLarge { field: "conflict copies", limit: MAX_COPIES, unit: "per file" }
 }
 
-/// Deletes a subtree, unless a precondition fails or something in it is newer than `seen`. In that
-/// case, adds a `kept` record to the history, and fails with 412.
+/// Deletes the file or folder at `path`. If a precondition fails, or if an entry in the subtree is
+/// newer than the version `seen`, deletes nothing, records the refusal in the history
+/// (`Kind::Kept`), and fails with 412.
 pub(crate) async fn delete_unless_changed(
     tree: &Tree,
     path: &FilePath,

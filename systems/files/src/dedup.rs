@@ -93,8 +93,8 @@ async fn adopt(tree: &Tree, upload: &UploadId, chunk: &Chunk, object: &ObjectNam
     Ok(is_added)
 }
 
-/// Deletes an object, unless a chunk has adopted it. The check is needed because the transaction in
-/// `adopt` may have committed even though it reported an error.
+/// Deletes an object, unless `adopt` has assigned it to a chunk. The check is needed because the
+/// transaction in `adopt` may have committed even though it reported an error.
 async fn abandon(tree: &Tree, object: ObjectName) -> Result<()> {
     if db::loose_objects::condemn(&tree.app.db, &object).await? {
         tree.app.objects.delete(&object.0).await?;
@@ -108,8 +108,9 @@ fn inline(hash: &Hash, bytes: &[u8]) -> Chunk {
     Chunk { hash: hash.clone(), size, object: None, inline: Some(bytes.to_vec()) }
 }
 
-/// Adds a chunk and returns true, or claims the existing chunk and returns false. The transaction
-/// must then hold the chunk, or use it in a version.
+/// Adds a chunk and returns true. If a usable copy already exists, calls `claim` on that copy and
+/// returns false. To protect the chunk from garbage collection, the transaction must then add a
+/// hold on it, or use it in a file version.
 async fn add(tx: &mut TreeTx, chunk: &Chunk) -> Result<bool> {
     check_backlog(tx)?;
     if db::chunks::insert(tx, chunk).await? {
@@ -177,8 +178,8 @@ pub(crate) async fn missing(tree: &Tree, mut hashes: Vec<Hash>) -> Result<Vec<Ha
     Ok(hashes)
 }
 
-/// Stores the list of an upload's chunks, which must all exist. The transaction must then add a
-/// version that uses it.
+/// Stores the list of an upload's chunks. All of the chunks must exist. The transaction must then
+/// add a file version that uses the list.
 pub(crate) async fn add_content(
     tx: &mut TreeTx,
     upload: &UploadId,
@@ -235,8 +236,8 @@ pub(crate) async fn remove_contents(tx: &mut TreeTx, contents: &[ContentId]) -> 
     release(tx, &hashes).await
 }
 
-/// Deletes one batch of the selected holds, and releases the chunks that nothing else needs.
-/// Returns false if there were no holds to delete.
+/// Deletes one batch of `holds`, the rows that protect an upload's chunks from garbage collection.
+/// Releases the chunks that nothing else needs. Returns false if there were no holds to delete.
 pub(crate) async fn end_holds(tx: &mut TreeTx, holds: Holds<'_>) -> Result<bool> {
     let hashes = db::holds::delete(tx, holds).await?;
     release(tx, &hashes).await?;

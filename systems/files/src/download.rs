@@ -71,7 +71,8 @@ fn parts(tree: Tree, content: ContentId, range: Range<u64>) -> impl Stream<Item 
     })
 }
 
-/// Returns the bytes of a part that lie within a range.
+/// Reads the chunk of `part`, and returns the bytes that lie within `range`. The range is relative
+/// to the whole file.
 async fn read_part(
     tree: Tree,
     part: Part,

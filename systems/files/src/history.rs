@@ -23,7 +23,7 @@ const MANY_CHUNKS: usize = 250;
 /// |---|---|
 /// | a version of this file | becomes the current content |
 /// | a deletion of the path, or of something in it | restores everything that the path had just before, and lacks now |
-/// | any other change in this folder | the same for the moment after that change |
+/// | any other change in this folder | restores everything that the path had just after that change, and lacks now |
 /// | `None` | the deletion of the path is undone |
 pub(crate) async fn restore(
     tx: &mut TreeTx,
@@ -82,8 +82,8 @@ async fn restore_missing(tx: &mut TreeTx, path: &FilePath, as_of: Version) -> Re
 /// Restores one page of entries, and creates their folders if necessary.
 ///
 /// `obstacles` collects the files that now occupy the path of a former folder. Entries below such a
-/// file cannot be restored, and are skipped without a query. Skipped entries cost no quota, so with
-/// a query for each, a user could keep the database busy for free.
+/// file cannot be restored, so we skip them without a database query. If each skipped entry needed
+/// a query, a user could keep the database busy without using up any quota.
 async fn restore_page(
     tx: &mut TreeTx,
     page: Vec<Entry>,
@@ -151,8 +151,9 @@ pub(crate) async fn purge(tree: &Tree, path: &FilePath, only: Option<Version>) -
     }
 }
 
-/// Purges one page of versions, starting at the path `first`, and advances `first`. Without that
-/// cursor, each page would have to scan past the same current versions again.
+/// Purges one page of the versions in a subtree. `first` is a cursor: the page starts at that path,
+/// and the function then advances the cursor. Otherwise, each page would have to scan past the same
+/// current versions, which are never purged.
 async fn purge_page(
     tx: &mut TreeTx,
     path: &FilePath,

@@ -23,12 +23,12 @@ pub(crate) struct Limits {
     /// Limits downloads and listings through each owner's share links. These requests have a
     /// separate bulkhead, so that strangers cannot block the owner's own requests.
     pub(crate) visits: Bulkhead,
-    /// Limits the share link requests from each IPv4 address or IPv6 prefix, so that even ten such
-    /// visitors cannot use up an owner's permits in `visits`.
+    /// Limits the share link requests from each visitor, identified by IPv4 address or IPv6 prefix.
+    /// The limit is so low that even ten visitors cannot use up an owner's permits in `visits`.
     pub(crate) visitors: Bulkhead,
     /// Lets only two writes per owner reach the database: the running one, and the next in line. A
-    /// row lock serializes a tree's writes anyway, and in PostgreSQL, each write that waits for
-    /// that lock would tie up a connection.
+    /// row lock serializes the writes to an owner's files anyway, and in PostgreSQL, each write
+    /// that waits for that lock would tie up a connection.
     pub(crate) writes: Bulkhead,
 }
 

@@ -11,8 +11,8 @@ use crate::lock::Lock;
 use crate::path::FilePath;
 use crate::{dedup, files};
 
-/// The maximum number of locks per user. It is small because each of a user's writes reads all of
-/// their locks.
+/// The maximum number of locks per user. The limit is low because each write reads all of the
+/// user's locks from the database.
 const MAX_LOCKS: usize = 256;
 
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -25,7 +25,7 @@ pub(crate) struct Preconditions {
     pub(crate) lists: Vec<List>,
 }
 
-/// An entity tag, without its quotes.
+/// An entity tag without its quotes, or `Any` for `*`.
 pub(crate) enum Tag {
     Any,
     Strong(String),
@@ -52,7 +52,8 @@ pub(crate) enum State {
 /// A function that decides whether a lock's token satisfies an `If` condition on a path.
 type Applies = fn(&Lock, &FilePath) -> bool;
 
-/// The outcome of evaluating preconditions, unless they fail with an error.
+/// The outcome of evaluating preconditions. A failed `If-Match`, `If-Unmodified-Since`, or `If` is
+/// reported as an error instead.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Verdict {
     Proceed,

@@ -2,7 +2,7 @@
 
 use common::db;
 
-/// The maximum size of one entry's properties, in bytes of JSON.
+/// The maximum size of all properties of one file or folder, in bytes of JSON.
 pub(crate) const MAX_PROPERTIES: u64 = 4096;
 
 /// The name of a property. The namespace may be empty.

@@ -62,10 +62,10 @@ pub(crate) async fn vacate(tx: &mut TreeTx, entry: &Entry) -> Result<()> {
 /// This runs before each commit that adds a version, so it covers every way to create a file.
 pub(crate) async fn resume_saved(tx: &mut TreeTx) -> Result<()> {
     if tx.counters.saves_until > tx.now {
-        // `resume` skips links whose suspension ends too far after `tx.now`. Allow twice
-        // `SAVE_TIME`, because `tx.now` was read before this transaction waited for its lock. A
-        // link that was suspended during that wait can end slightly more than `SAVE_TIME` after
-        // `tx.now`.
+        // `resume` skips a link whose suspension ends more than the given time after `tx.now`,
+        // because that indicates a wrong clock. Pass twice `SAVE_TIME`, because `tx.now` was read
+        // before this transaction waited for its lock. If a link was suspended during that wait,
+        // its suspension can end slightly more than `SAVE_TIME` after `tx.now`.
         db::shares::resume(tx, 2 * SAVE_TIME).await?;
     }
     Ok(())

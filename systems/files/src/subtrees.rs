@@ -1,8 +1,8 @@
 //! Copies, moves, and deletes a file, or a folder with everything in it. Each operation is atomic,
 //! and touches no chunks.
 //!
-//! All checks run before the first change. Otherwise, a user could keep the database busy with
-//! changes that are rolled back, and so never count toward the user's quota.
+//! All checks, including the quota check, run before the first change. Otherwise, a user could keep
+//! the database busy with large changes that are rolled back and therefore use up no quota.
 
 use crate::db::files::Extent;
 use crate::db::{self, TreeTx};
@@ -12,8 +12,8 @@ use crate::locking::{self, Access};
 use crate::path::{FilePath, MAX_PATH};
 use crate::{files, quota, sharing};
 
-/// The maximum number of entries in a subtree that is copied, moved, deleted, or restored. With
-/// SQLite, all other writes have to wait for that transaction.
+/// The maximum number of entries in a subtree that is copied, moved, deleted, or restored. Each of
+/// these operations is one transaction, and with SQLite, all other writes have to wait for it.
 pub(crate) const MAX_ENTRIES: usize = 100_000;
 
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -67,7 +67,8 @@ impl Tree {
         self.read(db::files::children(&self.app.db, &self.owner, folder, after)).await
     }
 
-    /// Like [`children`](Self::children), but includes subfolders at any depth.
+    /// Like [`children`](Self::children), but also includes the contents of subfolders, at any
+    /// depth.
     pub(crate) async fn descendants(
         &self,
         folder: &FilePath,

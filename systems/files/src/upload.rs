@@ -28,7 +28,8 @@ use crate::preconditions::Preconditions;
 use crate::tree::Tree;
 use crate::{files, quota};
 
-/// The number of chunks that are hashed and written while the next one arrives.
+/// The maximum number of an upload's chunks that can be hashed and written concurrently, while the
+/// next chunk arrives.
 const CONCURRENCY: usize = 3;
 
 /// A file that a client is about to send.

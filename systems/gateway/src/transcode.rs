@@ -181,11 +181,12 @@ pub(crate) fn repeat_like_rest(policy: PolicyLayer) -> PolicyLayer {
     policy.idempotent(|call| method(call).is_idempotent()).hedge_if(|call| method(call).is_safe())
 }
 
-/// If `earlier` holds an error from before the transcoder, such as the rate limiter's, rewrites the
-/// response in the JSON format of the API's other errors.
+/// Rewrites an error response in the JSON format of the REST API's other errors, if `earlier` is
+/// set. `earlier` is an error from middleware that runs before the transcoder, such as the rate
+/// limiter.
 ///
-/// Returns the problem if the response is one of the gateway's own errors, whether it comes from
-/// `earlier` or from the transcoder.
+/// Returns the `Problem` if the gateway itself has produced the error, either in that middleware or
+/// in the transcoder.
 pub(crate) fn explain<B: From<Bytes>>(
     response: &mut Response<B>,
     earlier: Option<Problem>,

@@ -16,7 +16,7 @@ use crate::topology::{Members, NodeId, REPLICAS, Topology};
 /// A connection to one node, and through it to the rest of its cluster.
 pub(crate) struct Admin {
     cluster: Cluster,
-    /// The node's greeting, as it was when the admin command connected.
+    /// The message with which the node introduced itself when the admin command connected.
     greeting: Greeting,
     peers: Peers,
 }

@@ -69,9 +69,9 @@ async fn resume(me: &NodeId, mut stored: Metadata, options: &Options) -> Result<
         return Err(format!("belongs to the cluster {id}, but --cluster is {expected}"));
     }
 
-    // Reject a directory that is older than the grace period for tombstones. Take the other nodes'
-    // clocks and grace periods into account, so that neither a wrong clock nor a higher `--grace`
-    // on this node can make a stale directory pass the check.
+    // Reject a directory that is older than the grace period for tombstones, because deleted keys
+    // could come back. Take the other nodes' clocks and grace periods into account, so that neither
+    // a wrong clock nor a higher `--grace` on this node can make a stale directory pass the check.
     let others = stored.members.present().map(|member| &member.node).filter(|node| *node != me);
     let ask = async |node: &NodeId| greet(node).await.ok().filter(|it| it.check(id, node).is_ok());
     let greetings: Vec<_> = join_all(others.map(ask)).await.into_iter().flatten().collect();
@@ -119,9 +119,9 @@ async fn join(me: &NodeId, options: &Options) -> Result<Metadata, Error> {
         }
 
         if let Some(mut metadata) = adopt(me, &greetings)? {
-            // Set `is_complete` only for a node that is not a member yet, because such a node has
-            // no data to recover. An existing member with an empty directory may have lost its
-            // disk, so it has to recover first.
+            // `is_complete` means that the directory has all writes that this node has
+            // acknowledged. That is true of a node that is not a member yet. An existing member
+            // with an empty directory may have lost its disk, so it has to recover first.
             if metadata.members.state(me) == Gone {
                 metadata.members = metadata.members.with(me, Joining);
                 metadata.is_complete = true;

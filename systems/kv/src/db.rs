@@ -28,9 +28,9 @@ pub(crate) use health::{DISK_TIMEOUT, DiskState};
 pub(crate) use metadata::{Metadata, MetadataStore, NO_CLUSTER};
 use trees::Trees;
 
-/// The minimum time between the starts of two batches, each of which calls `fsync`. Virtual disks
-/// often limit the operations per second, and syncing more often would make some writes wait for 20
-/// ms.
+/// The minimum time between the starts of two write batches, each of which calls `fsync`. Virtual
+/// disks often limit the operations per second. If we synced more often, that throttling would
+/// delay some writes by 20 ms.
 const SYNC_INTERVAL: Duration = Duration::from_millis(4);
 
 /// The maximum size, in bytes, of the changes that can queue up for a slow disk.

@@ -22,7 +22,7 @@ const MAX_OFFSET: u64 = 250;
 /// 60 ms apart in this time.
 const MAX_AGE: Duration = Duration::from_secs(600);
 
-/// The links to the other members.
+/// The state of this node's link to each other node of the cluster.
 #[derive(Default)]
 pub(crate) struct Links(RwLock<BTreeMap<NodeId, Link>>);
 
@@ -103,8 +103,9 @@ impl Links {
         nodes.into_iter().filter(|node| self.is_full(node)).collect()
     }
 
-    /// Returns the median of the other nodes' clocks if a majority of the clocks disagree with our
-    /// time, `ours`. Otherwise, returns `None`.
+    /// Checks this node's time, `ours`, against the other nodes' clocks. If a majority of all
+    /// clocks disagree with it, returns the median of the other nodes' clocks. Otherwise, returns
+    /// `None`.
     ///
     /// Each node's last reading is advanced by the time that has since passed on the monotonic
     /// clock. A jump of this node's wall clock is therefore noticed immediately, even during a

@@ -18,7 +18,7 @@ use crate::topology::NodeId;
 const INTERVAL: Duration = Duration::from_secs(1);
 
 impl Node {
-    /// Runs forever, and sends the node `to` the records that it has missed whenever it is up.
+    /// Runs forever. Whenever the node `to` is up, sends it the records that it has missed.
     pub(crate) async fn hand_over_hints(&self, to: &NodeId) {
         loop {
             sleep(INTERVAL).await;

@@ -2,9 +2,9 @@
 //! each membership change, a node runs anti-entropy with all others, and reports its progress in
 //! its heartbeats.
 //!
-//! Once a replica has taken part in a node's anti-entropy, the replica rejects requests that use an
-//! older topology. So if the node has left out at most one other node, such requests can no longer
-//! reach a quorum, and the node has seen all writes that were acknowledged under older topologies.
+//! Once a replica has taken part in node A's anti-entropy, the replica rejects requests that use an
+//! older topology. When all other nodes, or all but one, have taken part, those requests can no
+//! longer reach a quorum. A has then seen all writes that were acknowledged under older topologies.
 //!
 //! A forced removal takes the same steps, but nobody waits for the removed node, which we call
 //! *abandoned*. The abandoned node stays on the ring until the surviving copies of its keys have

@@ -48,8 +48,8 @@ pub(crate) enum Task {
     Range { with: Option<NodeId>, range: RangeInclusive<u64>, after: Option<Bytes> },
     /// Asks for up to `limit` keys, starting at a position on the ring.
     Keys { from: u64, limit: usize },
-    /// Asks for the status of these tombstones, or removes them, depending on the round. Answered
-    /// with [`Response::Tombstones`].
+    /// Asks for the status of these tombstones, or removes them. The `SweepRound` says which of the
+    /// two to do. Answered with [`Response::Tombstones`].
     Sweep(SweepRound, Records),
     /// Removes these records, unless they have changed.
     Forget(Records),
@@ -62,11 +62,12 @@ pub(crate) enum Task {
 /// A write that a client has requested.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum Write {
-    /// Replaces all values. `expires` is in milliseconds since 1970, or 0 for never.
+    /// Replaces all of the key's values (concurrent writes can leave several). `expires` is in
+    /// milliseconds since 1970, or 0 for never.
     Set { value: Bytes, expires: u64 },
-    /// Replaces the values that the client has seen.
+    /// Replaces only those values of the key that the client has read, as identified by `seen`.
     Replace { value: Bytes, seen: VectorClock },
-    /// Deletes all values.
+    /// Deletes all of the key's values.
     Delete,
     /// Backdates the values whose timestamps are in the future.
     Repair,
@@ -119,7 +120,8 @@ pub(crate) enum Progress {
     Recovering,
     /// The node has all writes that it has acknowledged.
     Recovered,
-    /// The node has also copied all keys that it owns in this version of the topology.
+    /// The node has recovered, and has also copied all keys that it owns in the given version of
+    /// the topology.
     Synced(u64),
 }
 

@@ -63,7 +63,8 @@ impl Node {
         grace: Duration,
     ) -> Result<Arc<Self>, Error> {
         let links = Arc::default();
-        // A hint must expire well before the tombstone of its key does.
+        // Keep hints for at most half of the grace period, because `TombstoneGc` requires hints to
+        // expire before tombstones do.
         let window = HINT_WINDOW.min(grace / 2);
 
         Ok(Arc::new(Self {
@@ -166,7 +167,8 @@ impl Node {
         *self.waiting_for.lock() = waits;
     }
 
-    /// Returns why this node is not a complete replica, or `None` if it is healthy.
+    /// Returns why this node cannot serve as a complete replica: its disk has a problem, or the
+    /// node is still recovering. Returns `None` if neither applies.
     pub(crate) fn problem(&self) -> Option<String> {
         if let Some(problem) = self.store.disk.health.problem() {
             return Some(problem);

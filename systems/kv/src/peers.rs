@@ -31,9 +31,9 @@ pub(crate) use handshake::{Greeting, greet};
 /// How long a node waits for the response of a replica.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(2);
 
-/// How many times in a row a request may wait for its timeout, as long as the other node keeps
-/// answering other requests. Such a node is only busy, and closing the connection would fail all
-/// requests on that connection.
+/// The maximum number of timeout periods that a request waits for its response. The request waits
+/// another period only if the other node has answered some other request in the meantime. Such a
+/// node is only busy, and giving up would close the connection and fail all requests on it.
 const BUSY_TIMEOUTS: u8 = 3;
 
 /// The timeout for a request that transfers a page of records. The wait ends earlier if the node's
@@ -75,8 +75,8 @@ struct Connection {
 
 type Call = (Request, oneshot::Sender<Outcome<Response>>);
 
-/// The addresses at which the node that answers is not the expected node, or belongs to another
-/// cluster.
+/// The addresses at which a wrong node answers: either a different node than expected, or a node of
+/// another cluster.
 #[derive(Default)]
 struct Strangers(Mutex<HashMap<NodeId, Mismatch>>);
 
@@ -153,13 +153,15 @@ impl Peers {
         }
     }
 
-    /// Forgets a node that has left.
+    /// Cancels the pending repair requests to a node that has left the cluster, and removes its
+    /// entry from `strangers`.
     pub(crate) fn forget(&self, node: &NodeId) {
         self.cancel_bulk(node);
         self.strangers.note(node, None);
     }
 
-    /// Returns the number of members whose address belongs to another cluster or node.
+    /// Returns the number of members at whose address a different node answers, such as a node of
+    /// another cluster.
     pub(crate) fn strangers(&self) -> usize {
         self.strangers.0.lock().len()
     }

@@ -92,7 +92,8 @@ impl Record {
         self.0.values().max_by_key(|item| item.stamp())
     }
 
-    /// Returns the value that Redis clients see, unless it has expired or was deleted.
+    /// Returns the value of the latest write, unless it has expired or was deleted. This is the
+    /// value that Redis clients see.
     pub(crate) fn value(&self, now: u64) -> Option<Bytes> {
         self.latest()?.value(now)
     }

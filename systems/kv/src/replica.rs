@@ -68,8 +68,8 @@ impl Node {
         }
     }
 
-    /// Executes a task. If the sender has a different version of the membership, responds with our
-    /// members instead.
+    /// Executes a task. If the sender's `version` of the membership list differs from this node's
+    /// version, responds with this node's list instead.
     pub(crate) async fn serve(&self, version: Option<u64>, task: Task) -> Outcome<Response> {
         let agrees = |topology: &Topology| version.is_none_or(|theirs| theirs == topology.version);
         let topology = self.topology();
@@ -138,7 +138,7 @@ impl Node {
     }
 
     /// Merges records into the store, and waits until they are on the disk. Refuses records whose
-    /// timestamps are in the future, because no node could overwrite them.
+    /// timestamps are so far in the future that no node could overwrite them.
     pub(crate) async fn merge(&self, records: Records) -> Result<Merged, Error> {
         let mut merged = Merged::default();
         let mut last = 0;

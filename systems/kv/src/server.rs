@@ -71,7 +71,7 @@ pub(crate) async fn start(me: NodeId, options: Options) -> Result<Running, Error
     Ok(running)
 }
 
-/// Runs the background tasks until the node has left its cluster.
+/// Runs the background tasks until the node has left its cluster, and then exits the process.
 async fn run(node: Arc<Node>, options: Options, shutdown: Shutdown) {
     node.found(options.cluster).await;
     shutdown.spawn(Arc::clone(&node).watch_members());

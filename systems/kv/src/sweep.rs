@@ -48,8 +48,9 @@ impl Node {
 
     async fn sweep(&self, topology: &Topology) -> Result<(), Error> {
         let now = self.time.now();
-        // Record that the data directory is in use now. Skip this for a restored backup, which must
-        // keep its old timestamp until the node has caught up with the cluster.
+        // Update `ran`, the timestamp by which `bootstrap` rejects an outdated data directory. Skip
+        // this for a restored backup, which must keep its old timestamp until the node has caught
+        // up with the cluster.
         if self.metadata.get()?.backup_grace.is_none() {
             self.metadata.update(|metadata| metadata.ran = now).await?;
         }
@@ -69,8 +70,8 @@ impl Node {
         }
     }
 
-    /// Hands over records that this node no longer owns. A record is removed here once all of its
-    /// replicas have stored it.
+    /// Sends records that this node no longer owns to their current replicas. Removes a record from
+    /// this node once all of those replicas have stored it.
     async fn give_away(&self, topology: &Topology, mut records: Records) -> Result<(), Error> {
         records.retain(|(_, record)| !self.time.is_future(record.time()));
 
@@ -158,9 +159,10 @@ impl Node {
     fn tombstone_status(&self, key: &[u8], tombstone: &Record) -> Result<TombstoneStatus, Error> {
         let now = self.time.now();
         let Some((stored, ours)) = self.store.disk.get_dated(key)? else {
-            // The key is absent. But if this node dropped values within the grace period, a backup
-            // of the node that can still be restored could contain the deleted value. In that case,
-            // report `Different`, which keeps the tombstone.
+            // The key is absent, but this node may have dropped it without a tombstone, for example
+            // by handing it over to other nodes. If the node dropped any values within the grace
+            // period, one of its restorable backups could still contain the deleted value. In that
+            // case, report `Different`, which keeps the tombstone.
             let empty_for = Duration::from_millis(now.saturating_sub(self.metadata.get()?.dropped));
             let is_settled = empty_for > self.tombstones.grace();
             return Ok(if is_settled {

@@ -1,9 +1,9 @@
-//! A Redis client sends the limit with each call. Each key has a single count, even if calls send
-//! different limits for that key.
+//! Implements redis-cell's `CL.THROTTLE key max_burst count period [quantity]` command, with which
+//! a Redis client sends the limit in each call.
 //!
-//! This module implements redis-cell's `CL.THROTTLE key max_burst count period [quantity]` command.
-//! One limiter holds all keys. As a result, using many different limits costs nothing extra, and
-//! changing a key's limit does not give it a new burst.
+//! One limiter holds all keys, and each key has a single count, even if calls send different limits
+//! for that key. As a result, using many different limits costs nothing extra, and changing a key's
+//! limit does not give the key a new burst.
 
 use std::ops::RangeInclusive;
 use std::time::Duration;

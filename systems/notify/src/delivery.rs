@@ -162,8 +162,8 @@ impl Channel {
         matches!(self, Self::Sms | Self::Mail)
     }
 
-    /// Returns the job queues of the channel. Urgent messages use the last one, which for `App` is
-    /// the only one.
+    /// Returns the channel's job queues. Urgent messages use the last queue in the list. `App` has
+    /// a single queue for all priorities.
     pub(crate) fn queues(self) -> &'static [&'static str] {
         match self {
             Self::Push => &["push", "urgent push"],
@@ -195,7 +195,8 @@ pub(crate) enum State {
     /// The provider accepted the message, but later failed to deliver it.
     Undelivered,
     Delivered,
-    /// The address does not exist. A mail can bounce after a server has accepted it.
+    /// The address does not exist. This state comes after `Delivered`, because a mail can bounce
+    /// after a server has accepted it.
     Bounced,
     Opened,
     Clicked,

@@ -1,4 +1,5 @@
-//! Workers take deliveries from queues, and carry out their plans.
+//! The workers that take deliveries from the job queues. For each delivery, `plan::decide` chooses
+//! what to do, such as sending it now or holding it, and the worker carries that out.
 //!
 //! Each channel has its own queue and its own workers, and so do the urgent messages for push, SMS,
 //! and mail. A backlog of mails therefore delays no urgent SMS. Within a queue, senders and

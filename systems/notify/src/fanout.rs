@@ -191,8 +191,8 @@ fn first_id(remembered: &str, event: &Event) -> Result<EventId> {
 mod tests {
     use super::*;
 
-    /// Fingerprints are stored, so if the hash changed, the retry of an earlier event would get a
-    /// 422.
+    /// Fingerprints are stored with idempotency keys. If a new version computed them differently,
+    /// the retry of an earlier event would look like a different event, and get a 422.
     #[test]
     fn an_events_idempotency_fingerprint_is_stable_across_versions() {
         let event = Event {

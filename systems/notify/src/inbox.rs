@@ -64,7 +64,7 @@ pub(crate) struct Inboxes {
     watched: Mutex<HashMap<UserName, watch::Sender<Signal>>>,
 }
 
-/// The latest news about an inbox on this node. A change wakes the inbox's readers.
+/// What this node knows about changes to an inbox. Updating this value wakes the inbox's readers.
 #[derive(Clone, Copy, Default)]
 struct Signal {
     hints: u64,
@@ -158,8 +158,9 @@ impl Inboxes {
                         signal.send_modify(|signal| signal.hints += 1);
                     }
                 }
-                // Ignore lost hints, because the next `sweep` finds the messages that they
-                // announced. Waking all streams instead would cause one query per stream.
+                // Some notifications of new messages (hints) were lost. Do nothing, because the
+                // next `Inboxes::sweep` finds those messages. Waking all streams instead would
+                // cause one query per stream.
                 Event::Lost => {}
             }
         }

@@ -1,4 +1,5 @@
-//! What happens to a delivery is a pure function of its situation.
+//! Decides what happens to a delivery, such as sending it now or holding it during quiet hours. The
+//! decision is a pure function of the delivery and its `Situation`.
 //!
 //! The decision is made right before each attempt, and not when the event arrives. So an opt-out,
 //! or the start of quiet hours, also stops the messages that are queued.

@@ -228,7 +228,8 @@ impl Provider {
         if let Err(error) = &result {
             *self.last_error.lock() = Some(error.to_string());
         }
-        // Log only bounces here, because the job queue logs the errors of failed attempts.
+        // Log only bounces here. The job queue already logs the errors that make a job's attempt
+        // fail.
         if let Err(CallError::Bounced(reason)) = &result {
             tracing::info!(
                 provider = self.name,

@@ -1,4 +1,4 @@
-//! Messages are held while the user sleeps, in the user's local time.
+//! Holds back messages during a user's quiet hours, which are in the user's local time.
 //!
 //! A held delivery has no job of its own. Instead, one job per user releases all of that user's
 //! held deliveries. When the user changes the quiet hours, one more such job is therefore enough to
@@ -115,8 +115,8 @@ async fn release(db: Db, user: UserName, attempt: Attempt) -> Result<(), JobErro
     let mut tx = db.begin().await?;
     attempt.finish(&mut tx).await?;
 
-    // Enqueue a follow-up `Release` job in either case. During quiet hours, it runs when they end.
-    // Otherwise, it runs right away, and releases the next batch.
+    // Always enqueue another `Release` job. If the user is still in quiet hours, that job runs when
+    // they end. Otherwise, it runs right away, and releases the next batch of held deliveries.
     let mut next = vec![release_at(&user, end)];
     if end.is_none() {
         let released = db::deliveries::release(&mut tx, &user, RELEASED_TOGETHER).await?;

@@ -19,9 +19,10 @@ use voussoir::ratelimit::{Key, RateLimit, RateLimiter, SlidingWindowLog};
 
 use crate::user::UserName;
 
-/// How long a push message in the `deliveries` table counts as recent. It is just under an hour
-/// because the table records a message later than the limiter does. If the table still counted a
-/// message that had expired from the limiter, the next message would be charged for it again.
+/// How long a push message in the `deliveries` table counts as recent. It is just under the
+/// limiter's hour, because the table records a message later than the limiter does. With a full
+/// hour, `take` could find a message in the table that has just expired from the limiter, and would
+/// take a second token for it.
 pub(crate) const TABLE_WINDOW: Duration = Duration::from_secs(59 * 60);
 
 pub(crate) struct PushLimit {

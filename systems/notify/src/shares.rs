@@ -7,8 +7,8 @@
 //! queueing).
 //!
 //! **Capacity.** A sender may have as many messages in a queue as the queue has free slots (dynamic
-//! thresholds, Choudhury and Hahne, 1998). So one sender gets half of the queue, two get a third
-//! each, and a newcomer finds space.
+//! thresholds, Choudhury and Hahne, 1998). So a single sender can fill half of the queue, two
+//! senders can fill a third each, and a new sender still finds space.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -48,8 +48,8 @@ const COUNT_TIMEOUT: Duration = Duration::from_secs(60);
 /// rejection are about this old.
 const RETRY_AFTER: u64 = 5;
 
-/// Returns the lane that owns the jobs from a sender to a recipient. All nodes compute the same
-/// lane.
+/// Returns the lane for the jobs from `sender` to `recipient`. A lane is a group of jobs that gets
+/// one fair share of the queue's workers. All nodes compute the same lane.
 pub(crate) fn lane(sender: &str, recipient: &UserName) -> Client {
     let hash = Sha256::digest(format!("{sender} {recipient}"));
     let lane = u16::from_be_bytes([hash[0], hash[1]]) % LANES;
@@ -157,7 +157,7 @@ mod tests {
     /// The job queue gives each lane one turn per round, so the number of lanes bounds how much one
     /// sender's mass mailing can delay other senders.
     #[test]
-    fn a_mass_mailing_uses_all_of_its_senders_queue_lanes_and_no_other_lanes() {
+    fn a_mass_mailing_spreads_over_exactly_the_queue_lanes_of_its_sender() {
         let recipients =
             (0..20_000).map(|number| UserName::parse(&format!("user{number}")).unwrap());
         let lanes: HashSet<_> = recipients.map(|recipient| lane("shop", &recipient)).collect();

@@ -153,8 +153,9 @@ impl Clicks {
             return (Minute::at(now), Some(click));
         }
 
-        // The client is over its budget, so count its clicks by the hour. Otherwise, a flood across
-        // many links would add a row for each link every minute.
+        // The client has used up its storage budget, so store no details, and count its clicks by
+        // the hour. If they were counted by the minute, a flood across many links would add a row
+        // for each link every minute.
         self.without_details.inc();
         (Minute::at(now).start_of_hour(), None)
     }
@@ -172,16 +173,17 @@ impl Clicks {
 /// The database tables to which the write-behind queue writes the clicks.
 struct Tables {
     db: Db,
-    /// A random id for this process. Each process has its own rows in `click_counts`, which carry
-    /// this id.
+    /// A random id for this process. The process adds its queued clicks only to the rows of
+    /// `click_counts` that carry this id, so that it can recognize a batch that it has already
+    /// written.
     writer: i64,
 }
 
 impl Store<(LinkId, Minute), Tally> for Tables {
     type Error = DbError;
 
-    /// Stores a batch of counts and details. Both statements are idempotent, because a batch is
-    /// also retried if it was committed and only the reply was lost.
+    /// Stores a batch of counts and details. Both SQL statements must be idempotent, because the
+    /// queue retries a batch even if the commit succeeded and only the database's reply was lost.
     async fn write_batch(
         &self,
         writes: &[Write<(LinkId, Minute), Tally>],

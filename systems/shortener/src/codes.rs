@@ -22,7 +22,8 @@ pub(crate) const LENGTH: u32 = 7;
 
 pub(crate) struct Codes {
     numbers: RangeAllocator<DbError>,
-    /// The key of the permutation, which all nodes share.
+    /// The key of the permutation that turns a counter value into a code. All nodes use the same
+    /// key.
     secret: u128,
 }
 

@@ -44,8 +44,9 @@ impl Domains {
     /// Returns the domain that a `Host` header names, or else the default domain.
     ///
     /// A trailing dot and an unknown port are ignored, because `go.example.` and `go.example:443`
-    /// reach the same server as `go.example`. If such spellings fell back to the default domain, an
-    /// anonymous client's link could be served in place of the team's link with the same code.
+    /// reach the same server as `go.example`. If such spellings fell back to the default domain,
+    /// `go.example./abc` could lead to a link `abc` that an anonymous client has created on the
+    /// default domain, instead of the link on `go.example`.
     pub(crate) fn of_host(&self, host: &str) -> Domain {
         let Ok(host) = host.parse::<Authority>() else { return Domain::DEFAULT };
         let name = host.host().trim_end_matches('.').to_lowercase();

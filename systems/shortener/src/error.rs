@@ -1,4 +1,5 @@
-//! Errors are problem details (RFC 9457), and database errors convert into them.
+//! The service's errors, which are sent as problem details (RFC 9457). Database errors convert into
+//! the same type.
 
 use common::Problem;
 use common::db::DbError;

@@ -113,8 +113,9 @@ impl Links {
     }
 
     async fn create_with_alias(&self, link: Link) -> Result<Option<Link>, WriteError> {
-        // Use the database's clock, so that a node whose clock is ahead cannot give away the code
-        // of a link that has not expired yet.
+        // The new link may take over the code of an expired link. Check the expiry by the
+        // database's clock, so that a node whose clock is ahead cannot give the code away too
+        // early.
         let now = self.db.now().await?;
 
         let claim = |old: Option<Link>| match old {

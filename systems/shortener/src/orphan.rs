@@ -26,7 +26,8 @@ impl Orphan {
         }
     }
 
-    /// Returns the name of the domain setting that says where to redirect this kind of visit.
+    /// Returns the name of the per-domain setting that holds the redirect URL for this kind of
+    /// visit.
     pub(crate) fn setting(self) -> &'static str {
         match self {
             Self::Home => "baseUrlRedirect",

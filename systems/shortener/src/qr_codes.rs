@@ -14,8 +14,8 @@ use voussoir::breaker::Bulkhead;
 
 use crate::error::{Result, invalid};
 
-/// The number of QR codes that are drawn at once. With two, one slot stays free while a client
-/// keeps the other busy.
+/// The number of QR codes that can be drawn at once. Each client can draw only one at a time, so a
+/// single busy client leaves a thread free for the others.
 const THREADS: u32 = 2;
 /// How long a request can wait for its turn. It is long enough for a page that shows many QR codes.
 const MAX_WAIT: Duration = Duration::from_secs(5);

@@ -1,4 +1,4 @@
-//! Nothing that anonymous clients send is stored without a bound.
+//! Limits how much data anonymous clients can make the service store.
 //!
 //! Each kind of data has two bounds. The per-client bound keeps one client's flood from displacing
 //! other clients' data. The global bound protects the disk, because an attacker can have many
@@ -136,9 +136,9 @@ impl Retention {
     /// Deletes expired anonymous links until the number of all anonymous links is down to 90% of
     /// `--max-public-links`. The remaining expired links keep returning 410.
     ///
-    /// Short codes are generated from a counter that only goes back when a backup is restored, and
-    /// a restore also changes the secret that scrambles the counter. A deleted link's code can
-    /// therefore be generated again only by chance.
+    /// Deleting a link frees its short code, but the code can be generated again only by chance.
+    /// Codes come from a counter that only goes back when a backup is restored, and a restore also
+    /// changes the secret that scrambles the counter.
     async fn delete_expired(&self, links: &Links) -> Result<(), Problem> {
         let target = u64::from(self.max_public_links) * 9 / 10;
 
@@ -159,8 +159,9 @@ impl Retention {
             let stays = |link: &Link| link.by_team || !link.has_expired_at(now);
             for name in names {
                 links.change(&name, |link| link.filter(stays)).await?;
-                // Decrement our estimate even if another node has already deleted this link.
-                // Otherwise, each node would go on to delete the whole excess by itself.
+                // Decrement this node's estimate of the link count even if another node has already
+                // deleted the link. Otherwise, each node would go on to delete `excess` links by
+                // itself.
                 self.public_links.fetch_sub(1, Ordering::Relaxed);
             }
         }

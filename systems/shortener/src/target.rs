@@ -1,4 +1,5 @@
-//! Where a link leads depends only on the link, the visit, and the current time.
+//! Chooses the URL that a visit is redirected to. The choice depends only on the link, the visit,
+//! and the current time.
 //!
 //! A link carries its rules, so one cached entry serves all visitors, and a redirect needs no I/O.
 

@@ -1,4 +1,4 @@
-//! The request of a visitor, and what it says about the device and the browser.
+//! A visitor's HTTP request, and the device and browser that its `User-Agent` indicates.
 
 use common::{ClientInfo, bots, origin};
 use http::{HeaderMap, HeaderName, Method, Uri};

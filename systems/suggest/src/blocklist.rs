@@ -11,7 +11,7 @@ use crate::secret::{Block, FormId, Secret};
 use crate::text::{self, Form};
 
 pub(crate) struct Blocklist {
-    /// The version of the last operator command that this list reflects.
+    /// The database's `Version` that this list reflects. Operator commands increase that version.
     pub(crate) version: Version,
     secret: Secret,
     forms: HashSet<FormId>,

@@ -1,9 +1,11 @@
-//! A phrase or a user is deleted in small batches, while the service runs.
+//! Deletes a phrase or a user's searches in small batches, while the service runs.
 //!
 //! In SQLite, every transaction blocks all other writes, so the size of a batch must not grow with
-//! the table. Each batch leaves a consistent state. A batch that deletes the text of a phrase also
-//! increases the version, so that all nodes drop the phrase. After a failure, the operator repeats
-//! the command to delete the remaining searches.
+//! the table. Each batch leaves a consistent state, so after a failure, the operator can repeat the
+//! command to delete the remaining searches.
+//!
+//! A batch that deletes the text of a phrase also calls `raise_version`, which makes all nodes
+//! rebuild their index without the phrase.
 
 use std::collections::BTreeSet;
 

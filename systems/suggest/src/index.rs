@@ -23,8 +23,9 @@ const HALF_LIFE: Duration = Duration::from_hours(24);
 const WORDS: &str = include_str!("../words/words.tsv");
 
 pub(crate) struct Indexes {
-    /// The index of phrases. A phrase's payload is the part of its `total` (the sum of its
-    /// searches' weights in the database) that its weight in this index already includes.
+    /// The index of phrases. Each payload is the phrase's `total` (the sum of its searches' weights
+    /// in the database) as of the phrase's last update. When a newer total arrives, only the
+    /// difference is added to the weight.
     pub(crate) phrases: Index<Vec<u8>, DecayedWeight>,
     /// The words of all phrases, for correcting typos.
     pub(crate) words: Index<Vec<u8>, DecayedWeight>,
@@ -33,7 +34,7 @@ pub(crate) struct Indexes {
     pub(crate) built_at: Nanos,
 }
 
-/// A public phrase, with the decayed weight of all its searches.
+/// A phrase that was learned from users' searches, with the decayed weight of all those searches.
 pub(crate) struct Learned {
     text: String,
     total: u64,

@@ -32,8 +32,9 @@ pub struct Options {
     /// Website that may use the suggestions, such as `https://shop.example`. Can be repeated
     #[arg(long, value_name = "URL", value_parser = origin)]
     pub origin: Vec<HeaderValue>,
-    /// Secret that authorizes the operator's commands, and is also the key for computing the stored
-    /// hashes. It must be the same on all nodes [default: the file `key` in the data directory]
+    /// Secret that authorizes the operator's commands. It is also the key with which phrases and
+    /// users are hashed for storage, and must be the same on all nodes [default: the file `key` in
+    /// the data directory]
     #[arg(long, value_name = "KEY", env = "API_KEY", hide_env_values = true)]
     pub api_key: Option<String>,
 }

@@ -217,7 +217,8 @@ impl Refresh {
         spawn_blocking(build).await?
     }
 
-    /// Returns all public phrases, and deletes the text of those that must no longer be public.
+    /// Returns the phrases that may be suggested. Deletes the stored text of the other phrases,
+    /// such as blocked ones.
     async fn read_phrases(&self, blocklist: &Blocklist, now: Nanos) -> Result<Vec<Learned>, Error> {
         let mut learned = Vec::new();
         let mut start = Some(PhraseId(i64::MIN));

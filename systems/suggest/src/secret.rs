@@ -47,8 +47,8 @@ db::from_row!(Block { form, length });
 pub(crate) struct Secret(Arc<str>);
 
 impl Secret {
-    /// Returns the secret from `--api-key`, or else from the `key` file in the data directory,
-    /// which is created if necessary.
+    /// Returns the secret from `--api-key`, or else from the `key` file in the data directory.
+    /// Creates that file if it is needed and does not exist.
     pub(crate) fn open(options: &Options) -> Result<Self, Error> {
         let secret = match &options.api_key {
             Some(secret) => secret.clone(),
@@ -76,7 +76,8 @@ impl Secret {
         PhraseId(self.hash(text))
     }
 
-    /// Hashes the `letters` of a [`Form`], or a substring of them.
+    /// Hashes a phrase's normalized text (the `letters` field of a [`Form`]), or a substring of
+    /// that text.
     pub(crate) fn form(&self, letters: &str) -> FormId {
         FormId(self.hash(letters))
     }

@@ -47,7 +47,7 @@ mod proxy;
 mod readme;
 mod server;
 
-// The TLS test, which is not a scene, but uses the same description of the system.
+// The TLS test. It is not one of the scenes that `check` runs, but it also takes a `System`.
 mod tls;
 
 use std::env;

@@ -18,7 +18,7 @@ const START: &str =
 
 const CRASH: &str = "pg_ctl stop --mode immediate";
 
-/// A PostgreSQL server that belongs to one test. Dropping it stops it.
+/// A PostgreSQL server that belongs to one test. Dropping this value stops the server.
 #[derive(Debug)]
 pub struct Postgres {
     directory: TempDir,

@@ -1,4 +1,4 @@
-//! A running system, and the storage for its data.
+//! Runs a server program for a test, and provides the storage for the program's data.
 
 use std::io::{BufRead, BufReader};
 use std::net::SocketAddr;
@@ -110,7 +110,8 @@ impl Data {
             .success()
     }
 
-    /// Returns the URL of the database that a system with this name uses.
+    /// Returns the URL of the PostgreSQL database, if there is one, or else the URL of the SQLite
+    /// file `{name}.db`.
     pub fn store(&self, name: &str) -> String {
         let given = self.postgres().map(String::from);
         given.unwrap_or_else(|| {

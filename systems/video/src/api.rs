@@ -27,10 +27,11 @@ use serde::Deserialize;
 use crate::app::App;
 use crate::ids::UserName;
 
-/// The cost of the heavier requests, such as those that store an upload or make several queries.
+/// The cost in rate limit tokens of the heavier requests, such as those that store an upload or
+/// make several queries.
 const HEAVY: u32 = 2;
 
-/// The cost of a request that makes up to one query for each video of a list.
+/// The cost in rate limit tokens of a request that makes up to one query for each video in a list.
 const LIST: u32 = 10;
 
 type Shared = State<Arc<App>>;

@@ -4,8 +4,8 @@
 //! A function that takes a `Db` is a complete operation. A function that takes a `Tx` is one step
 //! in its caller's transaction.
 //!
-//! To avoid deadlocks, transactions lock the user first, then the counter, then the video, and then
-//! the video's other rows.
+//! To avoid deadlocks, transactions lock the user first, then the row of the `counter` table, then
+//! the video, and then the video's other rows.
 
 pub(crate) mod attempts;
 pub(crate) mod comments;
@@ -22,14 +22,14 @@ pub(crate) const SCHEMA: Schema = Schema::new("video", &[include_str!("../migrat
 
 type Result<T> = std::result::Result<T, DbError>;
 
-/// Serializes the transactions of one user, so that concurrent requests cannot exceed a limit
-/// together.
+/// Serializes the transactions of one user, so that concurrent requests cannot together exceed a
+/// per-user limit, such as the quota.
 pub(crate) async fn lock_user(tx: &mut Tx, user: &UserName) -> Result<()> {
     tx.lock(&format!("user:{user}")).await
 }
 
-/// Increments the counter, and returns the new value. The counter's row stays locked until the
-/// commit, so the values become visible in order.
+/// Increments the counter that orders the videos and their changes, and returns the new value. The
+/// counter's row stays locked until the commit, so the values become visible in order.
 async fn next_position(tx: &mut Tx) -> Result<Position> {
     tx.one(sql!("update counter set value = value + 1 returning value")).await
 }

@@ -103,7 +103,8 @@ impl AttemptId {
 }
 
 impl UserName {
-    /// Returns the client that owns this user's jobs, for sharing the workers fairly.
+    /// Returns the `Client` under which this user's jobs are queued. The job queue shares its
+    /// workers fairly among clients.
     pub(crate) fn client(&self) -> Client {
         Client::account(&self.0)
     }

@@ -3,8 +3,8 @@
 //! A video takes seven steps, each of which has its own module:
 //!
 //! 1. `upload`: the original is stored in parts, so that any node can resume after the last one.
-//! 2. `scheduling`: a probe estimates the cost of the video. The cost decides its queue, and is
-//!    charged to its owner.
+//! 2. `scheduling`: a probe estimates how much work the video takes to transcode. The estimate
+//!    decides the video's queue, and counts against the owner's share of the workers.
 //! 3. `saga`: a worker transcodes, stores, publishes, and announces the video. `ffmpeg` does the
 //!    work on the file.
 //! 4. `cleanup`: a job deletes the original, or undoes the steps after a failure (compensation).
@@ -24,7 +24,7 @@
 
 #![forbid(unsafe_code)]
 
-// The main ideas of the design, which the list above describes.
+// The modules that the numbered list above describes.
 mod cleanup;
 mod edge;
 mod feed;
@@ -60,8 +60,8 @@ pub use options::Options;
 ///
 /// # Errors
 ///
-/// Returns an error if an option is invalid, or if the address, the database, or the objects are
-/// not available.
+/// Returns an error if an option is invalid, or if the listen address, the database, or the object
+/// store is not available.
 pub async fn start(options: Options) -> Result<Running, Error> {
     let app = Arc::new(App::open(options).await?);
     let welcome = app.accounts.set_up(&app.options.accounts).await?;

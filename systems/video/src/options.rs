@@ -48,8 +48,8 @@ pub struct Options {
     /// Maximum memory that ffmpeg can use for one video. The default is enough for 4K
     #[arg(long, value_name = "SIZE", default_value = "4GB", value_parser = size)]
     pub memory_limit: u64,
-    /// Number of attempts to process a video before it counts as failed and its steps are undone.
-    /// The default of 10 keeps retrying for half an hour
+    /// Number of attempts to process a video before it counts as failed and the processing steps
+    /// are undone. The default of 10 keeps retrying for half an hour
     #[arg(long, value_name = "NUMBER", default_value_t = 10)]
     #[arg(value_parser = value_parser!(u32).range(1..))]
     pub attempts: u32,

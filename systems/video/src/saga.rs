@@ -1,4 +1,5 @@
-//! A worker turns an original into a published video, in steps that `cleanup` can undo (a saga).
+//! A worker turns an uploaded video file (the original) into a published video, in steps that
+//! `cleanup` can undo (a saga).
 //!
 //! The first steps work in a local directory on one node. After a crash, the next worker therefore
 //! starts over with a new attempt, unless the video is already published. The original is kept
@@ -60,7 +61,7 @@ impl<'a> Saga<'a> {
         &self.video.owner
     }
 
-    /// Runs the steps that find out what the original contains.
+    /// Fetches the uploaded file, and examines it with `ffmpeg::probe`.
     pub(crate) async fn probe(&self) -> Result<Source> {
         let scratch = self.step(Step::Fetch, self.fetch()).await?;
         self.step(Step::Probe, ffmpeg::probe(scratch.path(), self.app.options.memory_limit)).await
@@ -129,9 +130,9 @@ impl<'a> Saga<'a> {
     async fn fetch(&self) -> Result<Scratch> {
         let App { db, objects, options, .. } = self.app;
 
-        // Delete the files of earlier attempts, so that they do not fill the disk. Skip this on a
-        // copy of the database, because only the database that owns the object storage may delete
-        // from it.
+        // Delete the files of earlier attempts, so that they do not fill the disk. Skip this if the
+        // node runs on a copy of the database, because the objects then belong to the original
+        // database.
         if objects.is_owned() {
             cleanup::delete_abandoned_attempts(self.app, &self.video.id).await?;
         }

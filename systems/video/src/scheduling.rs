@@ -39,9 +39,9 @@ use crate::{cleanup, db};
 /// The maximum cost, in CPU seconds, at which a video of any duration goes into the express queue.
 const MAX_EXPRESS_COST: u32 = 120;
 
-/// A video of up to this many seconds is a clip. Users expect a clip soon, so it goes into the
-/// express queue at a cost of up to [`MAX_CLIP_COST`] CPU seconds, which is about the cost of a
-/// minute from a phone in 4K with HDR.
+/// A video of up to this many seconds counts as a clip. Users expect a clip to be ready soon, so it
+/// goes into the express queue if transcoding it takes at most [`MAX_CLIP_COST`] CPU seconds. That
+/// is about enough for one minute of 4K HDR video from a phone.
 const MAX_CLIP_SECONDS: f64 = 120.0;
 const MAX_CLIP_COST: u32 = 1200;
 

@@ -47,8 +47,8 @@ impl Search {
         let mut found = Vec::new();
         for title in titles {
             let videos = db::videos::with_title(&self.db, &title).await?;
-            // Remove stale titles here, because a deleted video leaves no row that `follow` could
-            // see.
+            // Remove a title from the index if no video has it anymore. `follow` cannot do that,
+            // because a deleted video leaves no row in the database for it to read.
             if videos.is_empty() {
                 _ = self.titles.remove(&title);
             }

@@ -30,7 +30,10 @@ const PART: usize = 4 << 20;
 
 /// How long a part collects bytes before it is stored. In an upload that lasts many hours, this
 /// time grows up to [`MAX_LINGER`], because the upload would otherwise reach its limit on the
-/// number of parts. `MAX_LINGER` is shorter than [`MAX_WAIT`].
+/// number of parts.
+///
+/// `MAX_LINGER` is shorter than [`MAX_WAIT`], so that a request can wait out another request's
+/// part.
 const LINGER: Duration = Duration::from_secs(2);
 const MAX_LINGER: Duration = Duration::from_secs(8);
 
@@ -126,7 +129,8 @@ impl Uploads {
         // Check the owner first, so that other users cannot queue for this upload's permit.
         self.find(video, owner).await?;
 
-        // Ignore a timeout, because the stored offset is valid in any case.
+        // Wait until no request is writing a part. Ignore a timeout, because the offset in the
+        // database is still a valid place to resume the upload.
         drop(self.turns.for_key(video).acquire_async().await);
         self.find(video, owner).await
     }
@@ -183,7 +187,7 @@ impl Uploads {
     }
 }
 
-/// Fails if an upload has no space for this many more bytes.
+/// Fails if `bytes` more bytes would exceed the upload's announced length.
 pub(crate) fn check_length(upload: &Upload, bytes: u64) -> Result<()> {
     if upload.received.saturating_add(bytes) > upload.length {
         return Err(too_large(format!(

@@ -13,7 +13,8 @@ use crate::service::{MS, SECOND};
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum Fault {
     None,
-    /// A query never gets an answer, and holds its connection until it is canceled.
+    /// A query that starts during the fault never gets an answer, and holds its connection until
+    /// the query is canceled.
     Failover,
     /// A query waits for the end of the fault.
     LockedTable,

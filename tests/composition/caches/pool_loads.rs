@@ -58,7 +58,7 @@ fn with_a_shared_bulkhead_a_hanging_shard_can_keep_the_keys_of_other_shards_stal
 }
 
 #[test]
-fn with_the_guides_bulkhead_loads_without_stale_reads_do_not_keep_a_pool_overloaded() {
+fn a_bulkhead_around_loads_lets_the_pool_recover_even_without_stale_reads() {
     seeds()
         .map(|seed| Scene { has_bulkhead: true, ..Scene::plain(seed) })
         .for_each(assert_recovery);
@@ -70,7 +70,7 @@ fn without_a_bulkhead_or_stale_reads_loads_that_time_out_can_keep_a_pool_overloa
 }
 
 #[test]
-fn the_bulkhead_of_the_guide_also_works_as_part_of_a_policy_with_retries() {
+fn a_bulkhead_in_a_policy_with_retries_lets_the_connection_pool_recover() {
     let scene = |seed, has_bulkhead| Scene { has_policy: true, has_bulkhead, ..Scene::plain(seed) };
 
     seeds().step_by(6).map(|seed| scene(seed, true)).for_each(assert_recovery);
@@ -102,7 +102,8 @@ struct Scene {
     background_timeout: Duration,
     loader_timeout: Duration,
     has_bulkhead: bool,
-    /// Whether the loader's timeout and its bulkhead are parts of a policy.
+    /// Whether the loader gets its timeout and its bulkhead from a `Policy`, instead of using them
+    /// directly.
     has_policy: bool,
 }
 
@@ -141,8 +142,8 @@ impl Scene {
         }
     }
 
-    /// Generates a scene in which reloading the cache's keys uses up to half of the pool's
-    /// capacity. Without the cache, the pool could not serve all reads.
+    /// Generates a scenario in which reloading the cache's keys uses up to half of the connection
+    /// pool's capacity. Without the cache, the pool could not serve all reads.
     fn busy(seed: u64, fault: Fault) -> Self {
         const MAX_QUERIES_PER_SECOND: u32 = 10;
         let random = &mut Random::seeded(Random::seeded(seed).next_u64());
@@ -175,7 +176,7 @@ impl Scene {
         }
     }
 
-    /// Generates a busy scene whose readers do not accept stale values, and whose queries have a
+    /// Generates a scenario like `busy`, but readers do not accept stale values, and queries have a
     /// timeout.
     fn plain(seed: u64) -> Self {
         Self {

@@ -26,7 +26,8 @@ pub(super) struct Workload {
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Mode {
     Plain,
-    /// `refresh_ahead`, or `stale-while-revalidate`.
+    /// The cache reloads values in the background, with `refresh_ahead` or
+    /// `stale-while-revalidate`.
     Refresh,
     StaleIfError,
 }
@@ -46,8 +47,9 @@ impl Workload {
         }
     }
 
-    /// Returns whether an impatient caller asks for the same key just before this call. The
-    /// simulator's baseline run, which the cache is compared with, does not get these extra calls.
+    /// Returns whether to make an extra call just before `call`, which asks for the same key and
+    /// cancels early. The simulator's baseline run, which the cache is compared with, does not get
+    /// these extra calls.
     pub(super) fn follows_impatient_caller(&self, call: Call) -> bool {
         let mut random = Random::seeded(self.random(call).next_u64());
         call.kind() == CallKind::Get

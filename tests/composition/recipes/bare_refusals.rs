@@ -57,7 +57,7 @@ fn layer_with_a_supplied_wait() -> TestResult<PolicyLayer> {
 }
 
 #[test]
-fn the_guide_shows_the_tested_classifier() {
+fn the_quota_guide_shows_the_same_error_classifier_that_is_tested() {
     let file = include_str!("../../../benches/quota/src/one_quota.rs").replace("pub(crate) ", "");
     let after_imports = file.find("/// ").unwrap();
 

@@ -98,7 +98,8 @@ async fn the_crawler_times_out_on_a_body_that_stalls_or_trickles() -> Result<()>
 }
 
 #[tokio::test]
-async fn only_reqwests_timeout_ends_a_stream_of_keep_alive_events() -> Result<()> {
+async fn endless_keep_alive_events_hit_the_reqwest_timeout_but_not_the_body_timeout() -> Result<()>
+{
     let policy = Policy::builder().timeout(20 * SECOND).build()?;
     let only_body_timeout = PolicyLayer::new(policy.clone()).body_timeout(60 * SECOND);
     let plain = ClientBuilder::new(reqwest::Client::new()).with(only_body_timeout).build();

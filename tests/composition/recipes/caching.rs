@@ -294,7 +294,7 @@ async fn cache_aside_keeps_an_old_value_for_one_ttl_if_the_row_changes_during_th
 }
 
 #[tokio::test(start_paused = true)]
-async fn write_through_keeps_the_latest_value_only_if_writers_take_turns() -> TestResult {
+async fn write_through_caches_the_latest_value_only_if_writes_do_not_overlap() -> TestResult {
     let is_outdated_after = async |first_writer: Writer, second_start: Duration| {
         let names = names()?;
         let database = Database::with_ada();
@@ -375,8 +375,7 @@ async fn write_behind_stores_the_latest_change_only_if_writes_to_a_key_share_one
 }
 
 #[tokio::test(start_paused = true)]
-async fn write_behind_keeps_a_failed_write_unless_the_store_calls_the_error_permanent() -> TestResult
-{
+async fn write_behind_retries_a_failed_write_unless_the_error_is_permanent() -> TestResult {
     // The store's `is_permanent` returns `true` only for `InvalidData`.
     for (error, stored) in [(ErrorKind::PermissionDenied, "Grace"), (ErrorKind::InvalidData, "Ada")]
     {
@@ -424,7 +423,7 @@ fn push_to_feeds(feeds: &Feeds, post: u32) {
 }
 
 #[test]
-fn a_post_pushed_during_a_feed_load_is_missed_unless_the_push_removes_the_feed() {
+fn a_feed_that_is_loading_misses_a_new_post_unless_the_writer_invalidates_the_feed() {
     let feed_after = |push: fn(&Feeds, u32)| {
         let feeds = Feeds::new(10);
 
@@ -442,7 +441,7 @@ fn a_post_pushed_during_a_feed_load_is_missed_unless_the_push_removes_the_feed()
 }
 
 #[test]
-fn dedup_hides_a_post_that_was_both_loaded_and_pushed() {
+fn sorting_and_deduplicating_a_cached_feed_removes_a_post_that_was_added_twice() {
     let feeds = Feeds::new(10);
     feeds.insert("ada", vec![2, 1]);
     push_to_feeds(&feeds, 1);

@@ -59,7 +59,7 @@ async fn a_flood_does_not_use_up_a_shared_limit_if_the_per_client_limit_runs_fir
 }
 
 #[tokio::test(start_paused = true)]
-async fn keying_login_failures_by_account_and_address_prevents_lockouts_from_elsewhere() {
+async fn failed_logins_from_another_address_do_not_lock_out_the_account_owner() {
     let owner_can_log_in = |attackers_address| {
         let failures = RateLimiter::new(TokenBucket::per_hour(4).burst(5));
         let attacker = ("ada", attackers_address);

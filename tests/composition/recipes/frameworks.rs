@@ -8,7 +8,7 @@ use voussoir::tower::{RateLimitLayer, RequestHead};
 struct Route(&'static str);
 
 #[tokio::test(start_paused = true)]
-async fn another_spelling_of_a_path_evades_its_plan_unless_the_route_chooses_the_plan() {
+async fn extra_slashes_evade_a_rate_limit_chosen_by_path_but_not_one_chosen_by_route() {
     let limits = || {
         let limiter = RateLimiter::builder(Plan::new("default", TokenBucket::per_second(100)))
             .plan(Plan::new("/login", TokenBucket::per_hour(1)));

@@ -56,13 +56,13 @@ async fn a_servers_bulkhead_helps_only_if_admitted_requests_finish_in_time() {
         percent
     };
 
-    // 17% of the requests exceed the servers' capacity, so about that many have to fail.
+    // The ten servers can handle 200 of the 240 requests per second, so about 17% have to fail.
     assert!(failed_percent(12).await < 22.0);
     assert!(failed_percent(100).await > 30.0);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_noisy_client_harms_no_other_if_the_policys_rate_limit_is_below_the_servers_limit() {
+async fn a_policy_rate_limit_below_the_servers_limit_protects_quiet_clients_from_a_noisy_one() {
     let failed_quiet_calls = async |limit| {
         let server = RateLimiter::single(TokenBucket::per_second(25));
         let policy = Policy::builder()
@@ -85,7 +85,7 @@ async fn a_noisy_client_harms_no_other_if_the_policys_rate_limit_is_below_the_se
     };
 
     assert_eq!(failed_quiet_calls(24).await, 0);
-    // The threshold is low because the count depends on the retries' jitter. In 300 runs, it was
-    // between 37 and 48.
+    // The threshold of 20 leaves a wide margin, because the number of failed calls depends on the
+    // retries' jitter. In 300 runs, that number was between 37 and 48.
     assert!(failed_quiet_calls(100).await > 20);
 }

@@ -23,7 +23,7 @@ use crate::service::{MS, SECOND};
 const WORKERS: usize = 32;
 const HOUR: Duration = Duration::from_secs(3_600);
 
-/// What the provider does with a request, after 100 ms.
+/// How the simulated API provider responds to a request, after a delay of 100 ms.
 #[derive(Clone, Copy, Debug)]
 enum Reply {
     Status(u16),
@@ -134,7 +134,7 @@ async fn crawl(options: PolicyBuilder, fault: Reply, calls_per_host: usize) -> u
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_bad_host_cannot_stall_a_crawler_that_takes_a_per_host_permit_before_a_worker() {
+async fn a_bad_host_cannot_stall_a_crawler_that_limits_each_hosts_share_of_the_workers() {
     let crawler = Policy::builder()
         .timeout(600 * SECOND)
         .attempt_timeout(30 * SECOND)
@@ -174,7 +174,8 @@ fn layer_for_tenants() -> Result<PolicyLayer, Box<dyn Error>> {
     Ok(layer)
 }
 
-/// Starts `count` chats for a tenant, one every `interval`, and returns how many fail.
+/// Sends `count` requests to the simulated API for a tenant, one every `interval`, and returns how
+/// many fail.
 async fn failed_chats(
     layer: &PolicyLayer,
     tenant: &'static str,

@@ -180,7 +180,7 @@ async fn retrying_a_write_with_its_original_stamp_does_not_undo_a_later_write() 
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_clock_that_is_far_ahead_wins_unless_the_replicas_check_stamps() {
+async fn a_write_stamped_in_the_future_hides_a_later_write_unless_replicas_check_timestamps() {
     for (checks_stamps, expected) in [(true, "later"), (false, "from the future")] {
         let register = Register { checks_stamps, ..Register::default() };
         let time = HlcTime::new(register.clock.tick().unwrap().millis() + 3_600_000, 0).unwrap();

@@ -134,7 +134,7 @@ async fn orders_behind_gateway(layer: PolicyLayer) -> u32 {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_gateway_retries_a_post_with_an_idempotency_key_unless_only_the_method_counts() {
+async fn a_gateway_retries_a_post_with_an_idempotency_key_unless_told_to_ignore_the_key() {
     let policy = three_attempts().build().unwrap();
     as_shown_in! { "src/guide/designs.md":
         let policy = PolicyLayer::new(policy).idempotent(|request| request.method.is_idempotent());

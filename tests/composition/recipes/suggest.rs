@@ -15,7 +15,7 @@ fn rows(cities: &Suggester, typed: &str) -> Vec<u64> {
 }
 
 #[test]
-fn increasing_a_weight_needs_the_name_and_row_id_if_two_rows_have_the_same_name() {
+fn increasing_a_rows_weight_by_name_without_the_row_id_adds_a_new_entry_instead() {
     let rows_after_a_click = |text| {
         let cities = Suggester::new(index(&[(17, "Valencia"), (42, "Valencia")]));
         let cities = cities.fuzzy(Fuzzy::auto());

@@ -215,8 +215,8 @@ fn a_process_stops_using_a_lost_lease_at_its_next_renewal() {
     assert!(clone_in_a_handler.next().is_err());
 }
 
-/// Shows that the two tests above depend on the fence being at least the current time, by replacing
-/// the fence with a plain counter.
+/// Replaces the lease's fencing token (`fence`) with a plain counter. This shows that the two tests
+/// above pass only because the documented SQL raises that token to at least the current time.
 #[test]
 fn with_a_plain_counter_as_fence_a_failover_duplicates_a_worker_id_forever() {
     let Some(db) = Postgres::start() else { return };

@@ -211,8 +211,8 @@ fn a_payment_needs_one_transaction_and_must_answer_only_after_the_commit() {
     assert_eq!(bank.pay("ada", "early", 300), "paid");
     assert_eq!(bank.balance("ada"), 700);
 
-    // Without `BEGIN`, the inserted row would survive. A retry with another amount is then refused,
-    // but still charged.
+    // Simulate a handler that dies after its `INSERT`, without having sent `BEGIN`. The inserted
+    // row survives, so a retry with another amount is refused, but the account is still charged.
     let only_insert = &bank.statements("ada", "split", 500)[1..2];
     run_and_die(only_insert);
     assert_eq!(bank.pay("ada", "split", 300), "different amount");

@@ -15,8 +15,8 @@ use crate::support::{Counter, block_on, cancel, clock};
 /// A breaker that is closed, open, or half-open, and its running calls.
 struct Calls {
     breaker: CircuitBreaker,
-    /// The calls that started before the race. They are all alike, so it does not matter which of
-    /// them ends.
+    /// The permits of the calls that started before the race. The permits are interchangeable, so
+    /// it does not matter which one a thread takes to end a call.
     earlier: Mutex<Vec<Permit>>,
     later: Mutex<Vec<Permit>>,
 }

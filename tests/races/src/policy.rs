@@ -39,7 +39,7 @@ fn hedges_stay_within_their_budget() {
 }
 
 #[test]
-fn concurrent_attempts_are_spaced_out_after_a_refusal_has_paused_the_policy() {
+fn with_pause_on_refusal_concurrent_attempts_are_spaced_out_after_the_pause() {
     fn call(policy: &Policy, result: Result<(), ErrorClass>) -> bool {
         block_on(policy.call_async_with(|_| ready(result), |&class| class, |_, _| {})).is_ok()
     }
@@ -59,7 +59,8 @@ fn concurrent_attempts_are_spaced_out_after_a_refusal_has_paused_the_policy() {
     linearizable(new, &[client; 2], |policy| call(policy, Ok(())));
 }
 
-/// A policy whose timers fire, and whose two limiters never refill.
+/// A policy with two rate limiters that never refill. The policy's timers fire at their second poll
+/// (see `hasty_clock`).
 struct Api {
     policy: Policy,
     limiters: [RateLimiter; 2],

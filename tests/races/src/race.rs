@@ -117,8 +117,8 @@ fn log(line: String) -> usize {
     })
 }
 
-/// Returns whether `test` passes for any allowed order of the calls. The first `fixed` calls keep
-/// their positions.
+/// Returns whether `test` passes for at least one order of the calls. Only calls that overlapped in
+/// time may be reordered, and the first `fixed` calls keep their positions.
 fn any_order<S>(calls: &mut [Call<S>], fixed: usize, test: &dyn Fn(&[Call<S>]) -> bool) -> bool {
     let Some(first_end) = calls[fixed..].iter().map(|call| call.end).min() else {
         return test(calls);

@@ -14,7 +14,7 @@ pub(super) const REPLICAS: usize = 2;
 /// The value of `step` before step 1, while a process uses only the old ring.
 const NO_STEP: u8 = 0;
 
-/// Whether nodes compare the versions of entries.
+/// Whether nodes compare versions, so that an older write cannot overwrite a newer one.
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Versions {
     Without,
@@ -68,11 +68,13 @@ struct Request {
 }
 
 enum Task {
-    /// Steps 1, 4, and 5, in which a process changes the rings that it uses.
+    /// Steps 1, 4, and 5 of a ring switch, in which a process changes the rings that it reads from
+    /// or writes to.
     ChangeRings { process: usize, step: u8 },
-    /// Steps 2 and 6, in which a node deletes ranges.
+    /// Steps 2 and 6 of a ring switch, in which a node deletes the keys in some hash ranges.
     Delete { id: String, ranges: Vec<HashRange> },
-    /// The first half of step 3, in which a node reads from its sources.
+    /// The first half of step 3 of a ring switch, in which a node reads the entries that it is
+    /// taking over from other nodes.
     Fetch(Vec<Transfer>),
     /// The second half of step 3, in which a node stores one of the entries that it has read.
     StoreCopy(Request),
@@ -160,8 +162,7 @@ impl Store {
         !self.steps.is_empty() || !self.tasks.is_empty()
     }
 
-    /// Returns the nodes of the ring that is in use after the last ring switch, except for a node
-    /// that is lost.
+    /// Returns the nodes of `final_ring`, leaving out any node that is permanently lost.
     pub(super) fn remaining_nodes(&self) -> Vec<Node> {
         self.final_ring().nodes().iter().filter(|node| !self.is_lost(node)).cloned().collect()
     }
@@ -192,8 +193,10 @@ impl Store {
         }
     }
 
-    /// Cancels the switch to the new ring by undoing step 4, undoing step 1, and then taking step 2
-    /// again. Does nothing if step 5 has already begun.
+    /// Cancels the switch to the new ring. The processes go back to reading from the old ring
+    /// (undoing step 4), and then stop writing to the new ring (undoing step 1). Finally, the nodes
+    /// delete the ranges that they were to take over (step 2). Does nothing if step 5 has already
+    /// begun.
     pub(super) fn cancel_switch(&mut self) {
         if !self.steps.contains(&5) {
             return;

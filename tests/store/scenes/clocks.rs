@@ -14,21 +14,22 @@ use crate::mistake::Mistake;
 use crate::store::{Entry, Store};
 
 #[test]
-fn last_write_wins_deletes_the_key_unless_replicas_keep_the_losing_siblings() {
+fn last_write_wins_can_lose_all_values_if_replicas_drop_the_older_siblings() {
     let play = |drops_losers| {
         let mut store = new_store(None);
         set_clock_back(&mut store, "b", 50);
         set_clock_back(&mut store, "c", 20);
 
-        // The eggs replace the milk, but have an earlier timestamp. The tea is concurrent with
-        // both, and its timestamp lies between theirs.
+        // Three nodes write to one shopping cart. The write of "eggs" replaces "milk", but has an
+        // earlier timestamp. The write of "tea" is concurrent with both, and its timestamp lies
+        // between theirs.
         let tea = put_locally(&mut store, "c", "tea");
         let milk = put_locally(&mut store, "a", "milk");
         store.merge("b", CART, &milk).unwrap();
         let eggs = put_locally(&mut store, "b", "eggs");
 
-        // Once the tea arrives, last write wins picks the milk over the tea on node a, but the tea
-        // over the eggs on node b.
+        // Once "tea" arrives, the last-write-wins rule picks "milk" over "tea" on node a, but "tea"
+        // over "eggs" on node b.
         assert_committed(store.write("c", CART, tea));
         if drops_losers {
             drop_losers(&mut store, "a");
@@ -75,7 +76,7 @@ fn copying_to_a_new_replica_with_a_slow_clock_must_retry_rejected_entries() {
     assert_eq!(play(Some(Mistake::CopySkipsRejectedEntries)), ["milk", "nothing"]);
 }
 
-/// A register that keeps only the latest write. The stamp doubles as the value.
+/// Makes `Stamp` a last-write-wins register, in which the stamp is also the stored value.
 impl Entry for Stamp {
     fn time(&self) -> Option<HlcTime> {
         Some(self.time)
@@ -124,7 +125,8 @@ fn winner(set: &Cart) -> Option<&Item> {
     set.values().max_by_key(|value| value.stamp)
 }
 
-/// Makes the mistake of storing only the sibling with the latest stamp.
+/// Drops all siblings on server `id` except the one with the latest stamp. This is a deliberate
+/// mistake, which can lose data.
 fn drop_losers(store: &mut Store<Cart>, id: &str) {
     let cart = &mut store.server(id).disk.get_mut(&CART).unwrap().entry;
     let (dot, item) = cart.siblings().max_by_key(|(_, item)| item.stamp).unwrap();

@@ -51,7 +51,8 @@ fn a_late_clear_request_erases_a_write_unless_nodes_finish_older_requests_first(
             scene.switch.clear(&mut scene.store, "d");
         }
 
-        // Likewise, node c accepts the write just before node d asks to copy c's data.
+        // Node c accepts the write just before node d asks to copy c's data. With `finishes_first`,
+        // c stores the write before the copy is made.
         assert!(scene.store.answers("c", write.ring_version));
         if finishes_first {
             scene.store_on_c(&mut write);

@@ -1,4 +1,5 @@
-//! Each item that a client has added must stay in the cart, and must be there only once.
+//! Tests concurrent writes to a replicated shopping cart. Each item that a client has added must
+//! stay in the cart, and must be there only once.
 
 use voussoir::quorum::{Dot, Quorum, VectorClock, WriteOutcome};
 
@@ -11,7 +12,7 @@ use crate::mistake::Mistake;
 use crate::store::Unavailable;
 
 #[test]
-fn a_node_that_regains_a_key_range_erases_its_own_write_without_a_new_actor_id() {
+fn a_node_that_regains_a_key_range_loses_a_write_unless_it_gets_a_new_actor_id() {
     let play = |mistake| {
         let mut store = new_store(mistake);
         while_down(&mut store, "c", |store| add(store, "a", "milk"));
@@ -123,7 +124,7 @@ fn a_failed_write_takes_effect_twice_unless_the_retry_sends_the_same_dvv_set() {
 }
 
 #[test]
-fn a_client_with_old_rings_misses_a_write_if_a_restart_forgets_the_ring_version() {
+fn an_outdated_client_misses_a_write_if_restarted_nodes_forget_the_hash_ring_version() {
     let play = |mistake| {
         let mut store = new_store(mistake);
         let old_rings = store.rings.clone();
@@ -148,7 +149,8 @@ fn two_edits_through_one_server_conflict_in_a_dvv_set_but_not_with_a_plain_clock
     add(&mut store, "a", "eggs");
     let clock_of_eggs = store.cart_on("a").context().clone();
 
-    // A server that only compared the clocks would discard the milk as outdated.
+    // The eggs were added without having seen the milk, yet their vector clock is greater. A server
+    // that only compared the clocks would discard the milk as outdated.
     assert!(clock_of_milk < clock_of_eggs);
     assert_eq!(possible_reads(&store), ["eggs and milk"]);
 }

@@ -126,7 +126,8 @@ fn with_failsafe(budget: Option<TpsBudget>, succeeds: Succeeds) -> impl AsyncFn(
     }
 }
 
-/// Returns whether an attempt has succeeded within the timeout.
+/// Runs `attempt` with backon's retries, and returns whether any attempt succeeded within the
+/// timeout.
 async fn retry_with_backon<E, F: Future<Output = Result<(), E>>>(
     budget: Option<&TpsBudget>,
     attempt: impl FnMut() -> F,

@@ -17,8 +17,8 @@ use crate::inputs::{Inputs, mix, zipf_ranks};
 
 const LOAD_NANOS: f64 = 100_000.0;
 
-/// The other caches. They are called with `get` and `insert`, because not all of them have a method
-/// that loads.
+/// The caches that we compare voussoir with. We call their `get` and `insert` methods, because not
+/// all of them have a method that loads a missing value.
 const PEERS: [&str; 4] = ["quick_cache", "moka", "TinyUFO", "foyer"];
 
 const OURS: Kind = Kind {

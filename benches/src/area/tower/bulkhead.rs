@@ -2,9 +2,11 @@
 //!
 //! Our layer does two things that the others do not. It yields once, so that it sheds load even if
 //! handlers never await. It also stores its permit in the request's extensions, so that spawned
-//! work can keep the permit. The first row compares it with plain `tower`, the second adds a yield
-//! to the competitors, and the third adds the extension too. All rows but the last run without a
-//! runtime, so a yield only wakes the task.
+//! work can keep the permit.
+//!
+//! The first benchmark compares our layer with plain `tower`, the second adds a yield to the
+//! competitors, and the third adds the extension too. These three run without a runtime, so a yield
+//! only wakes the task. The fourth measures what the yield costs in a tokio runtime.
 
 use core::convert::Infallible;
 use std::sync::Arc;

@@ -48,7 +48,7 @@ fn update(runs: &[PathBuf]) -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-/// Returns the name and the content of each file that shows the figures.
+/// Returns the path and the new content of each file that is generated from the benchmark results.
 fn files(board: &Board) -> Result<[(&'static str, String); 4], Box<dyn Error>> {
     let (page, tables) = page::fill(&fs::read_to_string(in_repository(PAGE))?, board)?;
     let chart = chart::draw(&tables);

@@ -16,7 +16,8 @@ const SHOWN: [(&str, &str); 5] = [
     ("fst", "1 5"),
 ];
 
-/// Returns the mean time in nanoseconds.
+/// Returns the mean latency in nanoseconds of the implementation `name` for prefixes of this
+/// `length`, according to the scoreboard's results in `board`.
 fn mean(board: &Value, length: usize, name: &str) -> Option<f64> {
     let case = format!("prefix of {length}, mean");
     let row = board["rows"]

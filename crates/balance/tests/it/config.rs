@@ -49,7 +49,7 @@ fn algorithm_names_round_trip_and_the_parse_error_lists_them() {
 }
 
 #[test]
-fn the_error_for_another_balancers_algorithm_name_suggests_our_equivalent() {
+fn the_error_for_an_algorithm_name_from_other_software_suggests_our_equivalent() {
     for (name, hint) in [
         ("weighted_round_robin", "round_robin, which honors weights"),
         ("weighted_random", "random, which honors weights"),

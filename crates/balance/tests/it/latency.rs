@@ -66,7 +66,7 @@ fn the_mean_latency_rises_immediately_and_decays_with_a_time_constant_of_10_s() 
 }
 
 #[test]
-fn the_lower_product_of_latency_and_calls_in_flight_wins() {
+fn peak_ewma_picks_the_backend_with_the_lower_product_of_latency_and_calls_in_flight() {
     let balancer = builder(Algorithm::PeakEwma, 2).clock(&ManualClock::new());
     let balancer = balancer.build().expect("valid");
     let latencies = [10 * MS, 37 * MS];

@@ -32,8 +32,8 @@ fn modes(events: &Events) -> Vec<String> {
     events.take().into_iter().filter(|event| !event.starts_with('`')).collect()
 }
 
-/// With 60% failures, the success rates keep crossing the threshold, which must not produce an
-/// event each time.
+/// With 60% failures, the backends' success rates keep crossing the threshold for this mode. The
+/// balancer must not report a mode change at each crossing.
 #[test]
 fn the_all_backends_failing_mode_is_reported_once_instead_of_flapping() {
     for percent in [60, 100] {

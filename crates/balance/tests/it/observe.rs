@@ -67,7 +67,7 @@ mod metrics_adapter {
     }
 
     #[test]
-    fn zone_spillover_and_the_all_failing_mode_each_set_a_gauge() {
+    fn gauges_show_zone_spillover_and_that_all_backends_are_failing() {
         let recorder = Values::default();
         metrics::with_local_recorder(&recorder, || {
             super::cause_modes(voussoir_balance::observe::metrics("shop"));
@@ -112,7 +112,7 @@ mod tracing_adapter {
     use test_support::capture_logs;
 
     #[test]
-    fn zone_spillover_and_the_all_failing_mode_are_logged() {
+    fn zone_spillover_and_the_failure_of_all_backends_are_logged() {
         let lines = capture_logs("voussoir::balance", || {
             super::cause_modes(voussoir_balance::observe::tracing("shop"));
         });

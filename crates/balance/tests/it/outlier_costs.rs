@@ -60,7 +60,7 @@ fn for_each_algorithm_and_seed(mut test: impl FnMut(Algorithm, u64)) {
 }
 
 #[test]
-fn ejecting_a_healthy_backend_rejects_no_call_and_is_undone_within_15_s() {
+fn a_wrongly_ejected_backend_returns_within_15_s_and_no_call_is_rejected() {
     for_each_algorithm_and_seed(|algorithm, seed| {
         for (seconds, bad_percent) in [(0, 0), (5, 100), (60, 30), (60, 60), (60, 100)] {
             let clock = ManualClock::new();
@@ -68,8 +68,9 @@ fn ejecting_a_healthy_backend_rejects_no_call_and_is_undone_within_15_s() {
             let balancer =
                 builder(algorithm, 1).backend(standby).clock(&clock).build().expect("valid");
 
-            // Cause a wrong ejection with clients that cancel their long polls, first ten at once,
-            // and then one by one.
+            // Simulate clients that cancel their long polls, which gets the healthy backend
+            // ejected. Ten clients cancel at once here, and then `bad_percent` percent of the
+            // following calls are canceled.
             drop([(); 10].map(|()| balancer.pick()));
             assert_eq!(available(&balancer), "1");
             let mut random = Random::seeded(!seed);

@@ -51,8 +51,9 @@ fn change() -> impl Strategy<Value = Change> {
     select(&[Change::Drain, Change::SetWeightToZero, Change::Remove, Change::FailChecks])
 }
 
-/// Returns a balancer whose backends are in these states, and the calls that keep some of them
-/// busy. The clock stands still, so no probe becomes due.
+/// Returns a balancer whose backends are in these states, and the calls that keep some of the
+/// backends busy. The clock stands still, so the balancer never decides that it is time to probe a
+/// backend.
 fn prepare(algorithm: Algorithm, states: &[State]) -> (Balancer<usize>, Vec<Pick<usize>>) {
     let builder = builder(algorithm, states.len()).clock(&ManualClock::new()).load_bound(1.0);
     let balancer = builder.build().expect("valid");
@@ -99,7 +100,7 @@ proptest! {
     }
 
     #[test]
-    fn pick_if_succeeds_during_a_backend_change_if_it_succeeds_before_and_after(
+    fn a_backend_change_does_not_fail_a_pick_if_call_that_would_succeed_before_and_after(
         algorithm in select(Algorithm::ALL),
         states in states(),
         accepted in subsequence(IDS, 1..=IDS.len()),

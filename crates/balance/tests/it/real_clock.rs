@@ -18,7 +18,7 @@ fn pick_at(balancer: &Balancer<()>, id: &str) -> Pick<()> {
 }
 
 #[test]
-fn each_call_counts_once_and_exactly_five_failures_eject_a_busy_backend() {
+fn concurrent_calls_are_counted_exactly_and_five_failures_in_a_row_eject_a_backend() {
     const CALLS: u64 = 20_000;
     let balancer = balancer();
 
@@ -36,8 +36,8 @@ fn each_call_counts_once_and_exactly_five_failures_eject_a_busy_backend() {
             scope.spawn(|| (0..CALLS).for_each(|_| pick_at(&balancer, "b").success()));
         }
 
-        // Each success must cancel out the failure before it, so that backend `a` is not ejected,
-        // even if both fall in the same clock tick.
+        // Each success must reset the count of consecutive failures, even if it falls in the same
+        // clock tick as the failure before it. Otherwise, backend `a` would be ejected.
         for _ in 0..1_000 {
             pick_at(&balancer, "a").failure();
             pick_at(&balancer, "a").success();

@@ -52,7 +52,7 @@ impl Drop for FailOnDrop<'_> {
 }
 
 #[test]
-fn a_panicking_observer_harms_no_call() {
+fn a_panic_in_an_observer_does_not_reach_the_caller_of_the_balancer() {
     let (builder, ..) = observed(3);
     let builder = builder.observer(|_| panic!("in the observer"));
     let balancer = builder.build().expect("valid");
@@ -90,8 +90,9 @@ fn a_pick_if_closure_may_use_the_balancer_and_panic() {
     }
 }
 
-/// A backend's value, such as a connection pool, is dropped once the backend has been removed and
-/// its last call has ended.
+/// The balancer drops a backend's value, such as a connection pool, once the backend has been
+/// removed and its last call has ended. The value's destructor must be able to call the balancer
+/// without a deadlock.
 #[test]
 fn the_destructor_of_a_backends_value_may_use_the_balancer() {
     struct Value(Arc<Mutex<Option<Balancer<Self>>>>);

@@ -20,9 +20,9 @@ fn history(bursts: &[Burst], step: Duration) -> Vec<String> {
 
     for &(backend, outcome, calls) in bursts {
         for _ in 0..calls {
-            // Make each call look like it is for a new key, so that every failure counts. The
-            // second candidate does that, but names no backend, so `backend` gets the call even
-            // while it is ejected.
+            // The balancer discounts repeated failures for the same key, and tells keys apart by
+            // their second candidate. Make that candidate unique, so that every failure counts. It
+            // names no real backend, so `backend` gets the call even while it is ejected.
             let candidates = [backend.to_string(), format!("key {}", history.len())];
             balancer.pick_ordered(candidates).expect("healthy").finish(outcome);
 

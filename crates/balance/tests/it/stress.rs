@@ -91,7 +91,7 @@ fn every_call_is_counted_once_while_the_backends_change() {
 }
 
 #[test]
-fn replacing_all_backends_fails_no_pick() {
+fn picks_succeed_while_all_backends_are_being_replaced() {
     for &algorithm in Algorithm::ALL {
         let balancer = builder(algorithm, 1).build().expect("valid");
         while_changing(
@@ -172,7 +172,7 @@ fn each_change_of_a_backends_health_emits_exactly_one_event() {
 }
 
 #[test]
-fn only_one_thread_sends_a_probe_that_is_due() {
+fn only_one_thread_gets_to_probe_an_ejected_backend() {
     let clock = ManualClock::new();
     let balancer = builder(Algorithm::RoundRobin, 2).clock(&clock).build().expect("valid");
     eject(&balancer, "0");

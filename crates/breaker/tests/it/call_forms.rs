@@ -47,7 +47,7 @@ fn isolated() -> Policy {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_mutable_client_is_retried_with_borrowed_arguments() {
+async fn a_retry_loop_can_borrow_a_mutable_client_and_the_calls_arguments() {
     async fn get(policy: &Policy, client: &mut Client, path: &str) -> Result<String, BoxError> {
         let mut call = policy.retry_loop();
         loop {
@@ -157,7 +157,7 @@ enum OwnError {
 }
 
 #[tokio::test(start_paused = true)]
-async fn each_kind_of_error_can_be_returned_with_a_question_mark() {
+async fn flattened_call_errors_work_with_the_question_mark_operator_for_common_error_types() {
     macro_rules! check {
         ($error:ty, $own:expr) => {{
             async fn call(policy: Policy) -> Result<u32, $error> {
@@ -268,7 +268,7 @@ fn a_policy_without_a_timeout_needs_no_timer() {
 }
 
 #[tokio::test]
-async fn delays_advance_an_automatic_clock_but_timeouts_and_hedges_do_not() {
+async fn retry_delays_move_an_auto_advancing_clock_but_timeouts_and_hedges_do_not() {
     let clock = ManualClock::auto_advance();
     let retry = Retry::new(Backoff::exponential(SECOND));
     let policy = Policy::builder()
@@ -291,7 +291,7 @@ async fn delays_advance_an_automatic_clock_but_timeouts_and_hedges_do_not() {
 }
 
 #[tokio::test]
-async fn work_that_sleeps_on_an_automatic_clock_times_out_on_time() {
+async fn work_that_sleeps_on_an_auto_advancing_clock_times_out_at_the_deadline() {
     let clock = Clock::from(&ManualClock::auto_advance());
     let policy = Policy::builder().timeout(30 * SECOND).clock(clock.clone()).build().unwrap();
 
@@ -306,7 +306,7 @@ async fn work_that_sleeps_on_an_automatic_clock_times_out_on_time() {
 }
 
 #[tokio::test]
-async fn the_wait_for_a_bulkhead_does_not_advance_an_automatic_clock() {
+async fn waiting_for_a_bulkhead_does_not_move_an_auto_advancing_clock() {
     let clock = ManualClock::auto_advance();
     let bulkhead = voussoir_breaker::Bulkhead::builder(1).queue(1, SECOND);
     let policy =

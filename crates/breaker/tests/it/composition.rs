@@ -112,7 +112,8 @@ async fn many_unpolled_futures_delay_another_call_only_a_little() {
     assert!(start.elapsed() <= 100 * MS, "{:?}", start.elapsed());
 }
 
-/// Futures that stay unpolled for a long time must not cause more than one wake-up per permit.
+/// While 50 futures sit unpolled in the queue, 50 other calls must finish with at most 200 polls in
+/// total.
 #[tokio::test(start_paused = true)]
 async fn unpolled_futures_cause_few_extra_polls_for_other_calls() {
     let pool = pool(1);

@@ -79,7 +79,7 @@ async fn the_source_chain_of_each_error_names_each_cause_once() {
 
 #[cfg(feature = "ratelimit")]
 #[test]
-fn the_error_of_a_rate_limited_call_has_no_further_source() {
+fn the_error_of_a_rate_limited_call_has_no_source_error() {
     let limit = voussoir_ratelimit::TokenBucket::per_minute(1);
     let policy = Policy::builder()
         .timeout(30 * SECOND)
@@ -176,7 +176,7 @@ proptest! {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_earlier_error_does_not_hide_a_hang_a_possible_effect_or_the_callers_deadline() {
+async fn a_timeout_is_the_cause_if_a_retry_hangs_may_have_run_or_hits_the_callers_deadline() {
     let options = |delay| Policy::builder().timeout(10 * SECOND).retry(Retry::new(delay));
     let patient = options(8 * SECOND).idempotent().build().unwrap();
     let cases = [

@@ -25,14 +25,16 @@ struct Scene {
 /// A group of clients whose calls arrive at random, regardless of how their earlier calls went.
 #[derive(Clone, Copy, Debug)]
 struct Group {
-    /// The number of distinct keys, or 0 if the calls have no key.
+    /// The number of distinct keys by which the bulkhead tells this group's clients apart, or 0 if
+    /// the calls have no key.
     keys: u32,
     per_second: f64,
     /// The mean time for which a call needs a worker.
     work: Duration,
-    /// The time for which a call holds its permit before it needs a worker.
+    /// The time for which a call holds its bulkhead permit before it needs a worker, as during a
+    /// slow upload.
     upload: Duration,
-    /// The time after which the caller cancels a call that still waits.
+    /// How long a caller waits for a bulkhead permit before it cancels the call.
     patience: Duration,
 }
 
@@ -173,7 +175,7 @@ fn eight_keys_with_costly_calls_barely_harm_other_keys() {
 }
 
 #[test]
-fn without_fairness_keys_costly_calls_crowd_out_cheap_ones() {
+fn costly_calls_crowd_out_cheap_ones_if_calls_have_no_fairness_key() {
     let answers = database(4, &[good(0, 0.5), Group::new(0, 24.0, 200 * MS)]).play(1);
     assert!(answers.share < 0.5, "{answers:?}");
 }
@@ -187,7 +189,7 @@ fn one_key_with_sixty_slow_uploads_barely_harms_other_keys() {
 }
 
 #[test]
-fn a_key_that_is_alone_can_use_nine_tenths_of_the_workers() {
+fn without_competing_keys_one_key_can_use_nine_tenths_of_the_workers() {
     assert_answers(&database(4, &[good(1, 0.9)]), 0.97);
 }
 
@@ -203,7 +205,7 @@ fn an_attacker_with_a_new_key_for_each_call_does_not_starve_returning_clients() 
 }
 
 #[test]
-fn in_an_overload_newest_first_cuts_latency_without_losing_throughput() {
+fn in_an_overload_a_newest_first_queue_cuts_latency_without_losing_throughput() {
     for keys in [0, 20] {
         let in_order = Scene {
             bulkhead: Bulkhead::builder(2).queue(500, 500 * MS),

@@ -63,7 +63,7 @@ async fn blocking_calls_async_calls_and_retry_loops_follow_the_same_retry_rules(
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_retry_callback_gets_each_error_and_its_backoff_in_a_spawned_task() {
+async fn a_call_in_a_spawned_task_reports_each_error_and_backoff_to_the_retry_callback() {
     let policy = Policy::builder()
         .timeout(30 * SECOND)
         .attempt_timeout(10 * SECOND)

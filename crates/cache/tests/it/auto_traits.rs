@@ -36,7 +36,7 @@ const _: () = {
 };
 
 #[test]
-fn futures_of_loads_can_move_between_threads() {
+fn async_load_methods_return_send_futures() {
     const fn is_send<T: Send>(_: &T) {}
     let cache = Cache::<u8, u8>::builder(10).build().unwrap();
     is_send(&cache.get_or_load_async(&1, |_| async { Ok::<_, String>(1) }));

@@ -34,7 +34,7 @@ enum Code {
     Drop,
 }
 
-/// The sets of user code that can panic. Each scene uses one of these sets.
+/// The sets of user code that can panic. Each run of the test uses one of these sets.
 const FAULTS: [&[Code]; 6] = [
     &[],
     &[Code::Closure, Code::Clone],

@@ -1,6 +1,6 @@
-//! The cache's futures inside `buffer_unordered`, `select!`, and `join!`, and futures that are
-//! rarely polled, dropped, or mixed with threads. In each case, a caller must only wait while its
-//! key is being loaded.
+//! Tests the cache's futures inside `buffer_unordered`, `select!`, and `join!`, and when they are
+//! rarely polled, dropped, or mixed with blocking calls. In each case, a caller may wait only as
+//! long as the load of its key is making progress.
 
 use std::convert::Infallible;
 use std::pin::pin;
@@ -46,7 +46,7 @@ async fn awaiting_a_key_that_buffer_unordered_is_still_loading_does_not_deadlock
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_load_left_unpolled_after_a_select_delays_no_other_task() {
+async fn a_load_left_unpolled_after_a_select_does_not_delay_other_tasks() {
     let cache = Cache::<u32, u32>::builder(10).build().unwrap();
     let mut held = pin!(load(&cache, 1));
     tokio::select! {

@@ -232,7 +232,7 @@ fn a_coarse_clock_expires_entries_early_by_at_most_its_lag_and_never_late() {
 }
 
 #[test]
-fn update_change_keeps_the_expiry_time_even_if_ttl_by_is_set() {
+fn changing_a_value_with_update_keeps_the_expiry_time_despite_the_ttl_by_option() {
     let clock = ManualClock::new();
     let builder = Cache::<u8, u32>::builder(10).ttl_by(|_, &seconds| Some(seconds * SEC));
     let cache = builder.clock(&clock).build().unwrap();

@@ -85,7 +85,7 @@ async fn a_hundred_tokio_tasks_share_one_load_even_if_the_cache_is_disabled() {
 }
 
 #[test]
-fn callers_without_a_runtime_are_polled_only_after_a_wake() {
+fn callers_without_a_runtime_are_woken_whenever_their_shared_load_can_make_progress() {
     let cache = Numbers::new(10);
     let clock = voussoir_cache::ManualClock::new();
     let load = |key| {
@@ -250,7 +250,7 @@ async fn a_load_is_dropped_when_all_callers_are_canceled() {
 /// A load normally takes 1 s, but the first one hangs. A request arrives every 7 ms, and times out
 /// after 2 s.
 #[tokio::test(start_paused = true)]
-async fn one_hanging_load_fails_at_most_2_percent_of_a_minutes_requests() {
+async fn one_hanging_load_fails_at_most_2_percent_of_the_requests_in_a_minute() {
     let cache = Numbers::new(10);
     let mut requests = Vec::new();
     for (number, cache) in vec![cache; 8571].into_iter().enumerate() {
@@ -269,7 +269,7 @@ async fn one_hanging_load_fails_at_most_2_percent_of_a_minutes_requests() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn callers_that_all_time_out_early_still_fill_the_cache() {
+async fn overlapping_callers_keep_a_load_running_even_if_each_caller_times_out() {
     let cache = Numbers::new(10);
     for value in 0..10 {
         tokio::spawn(timeout(2 * SEC, get_slowly(cache.clone(), value)));

@@ -119,7 +119,7 @@ fn a_value_may_call_its_cache_when_it_is_dropped() {
 }
 
 #[test]
-fn the_destructor_of_a_retain_closure_may_call_the_cache_however_a_load_ends() {
+fn a_closure_passed_to_retain_during_a_load_may_call_the_cache_when_dropped() {
     struct Owned {
         cache: Cache<u32, u32>,
         report: mpsc::Sender<()>,

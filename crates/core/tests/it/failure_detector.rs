@@ -37,7 +37,7 @@ impl Server {
 }
 
 #[test]
-fn outage_detection_takes_six_times_the_usual_gap_between_successes_from_1_s_to_6_min() {
+fn an_outage_is_detected_after_six_times_the_usual_gap_between_successes_or_at_least_1_s() {
     assert_eq!(Server::new().detection_time(), SECOND, "without any success");
 
     for (gap, expected) in [(MS, SECOND), (500 * MS, 3 * SECOND), (MINUTE, 6 * MINUTE)] {
@@ -61,11 +61,11 @@ fn a_success_or_a_detector_restart_resets_the_failure_streak() {
     assert_eq!([30, 39].map(|time| detector.failure(at(time))), [0, 2]);
 }
 
-/// One client's calls always fail, while another client succeeds but calls rarely. Until there are
-/// two successes, the detector uses the wait for the first one (5 s) as the usual gap between
-/// successes.
+/// The detector measures the usual gap between successes, which takes two successes. After only
+/// one, it uses the time from the first call to that success instead. Here that is 5 s, so an
+/// outage is detected after six times as long, or 30 s.
 #[test]
-fn until_a_second_success_the_wait_for_the_first_serves_as_the_gap_between_successes() {
+fn the_time_until_the_first_success_is_the_initial_estimate_of_the_gap_between_successes() {
     let mut server = Server::new();
     server.detector.failure(server.now);
     server.succeed(1, 5 * SECOND);

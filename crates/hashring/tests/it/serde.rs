@@ -47,7 +47,7 @@ fn omitted_fields_get_defaults_and_unknown_fields_are_rejected() {
 /// The hashes are written as strings, because JavaScript would round them if they were JSON
 /// numbers.
 #[test]
-fn ranges_are_written_with_hexadecimal_strings() {
+fn the_bounds_of_a_hash_range_are_serialized_as_hexadecimal_strings() {
     let ring = Ring::builder().nodes(["a", "b"]).vnodes(20).build().expect("valid");
 
     for (range, _) in ring.ranges() {

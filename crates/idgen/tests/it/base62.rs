@@ -79,8 +79,8 @@ fn numbers_that_overflow_a_u64_are_rejected() {
     assert_eq!(Base62::decode_fixed(&next), error);
 }
 
-/// Unlike the fbernier/base62 crate, we reject leading zeros, so that each number has only one
-/// valid encoding.
+/// The errors include one for leading zeros. Unlike the fbernier/base62 crate, we reject leading
+/// zeros, so that each number has only one valid encoding.
 #[test]
 fn errors_say_what_was_given_and_what_was_expected() {
     let error = |text: &str| Base62::decode(text).unwrap_err().to_string();

@@ -74,9 +74,9 @@ impl Switch {
     }
 }
 
-/// Each task must be woken and polled only a constant number of times, and the source only once per
-/// wake-up. We used to compare each waiting task with all the others, so that 80,000 tasks took 9
-/// seconds.
+/// This is a regression test. The allocator used to compare each waiting task with all the others,
+/// so 80,000 tasks took 9 seconds. The work per task must be constant, and the allocator must poll
+/// its block source only once per wake-up.
 #[test]
 fn each_task_waiting_for_a_block_of_ids_is_woken_at_most_twice() {
     const TASKS: usize = 100_000;
@@ -245,7 +245,7 @@ fn the_request_for_a_block_of_ids_is_canceled_when_the_last_waiter_is_dropped() 
 }
 
 #[test]
-fn all_callers_waiting_for_a_block_of_ids_get_the_error_of_one_failed_request() {
+fn a_failed_request_for_a_block_of_ids_gives_its_error_to_all_waiting_callers() {
     let switch = Switch::default();
     let calls = Arc::new(AtomicUsize::new(0));
     let request = switch.clone();

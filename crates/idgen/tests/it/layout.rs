@@ -129,7 +129,7 @@ fn host_names_that_end_with_an_ip_address_give_no_worker_id() {
 }
 
 #[test]
-fn the_error_for_a_layout_out_of_timestamps_suggests_the_with_epoch_method() {
+fn running_out_of_timestamps_gives_an_error_that_suggests_the_with_epoch_method() {
     let ids = Snowflake::builder(Layout::new(40, 5, 8).unwrap()).worker(1).build().unwrap();
     assert!(ids.next().unwrap_err().to_string().contains("with_epoch"));
 }

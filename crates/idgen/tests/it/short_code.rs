@@ -7,7 +7,7 @@ use proptest::prelude::*;
 use voussoir_idgen::{CodeError, ShortCode};
 
 #[test]
-fn every_number_has_its_own_code() {
+fn different_numbers_get_different_short_codes() {
     for length in 1..=3 {
         let codes = ShortCode::new(length, 0xC0FF_EE00 + u128::from(length)).unwrap();
         assert_eq!(codes.capacity(), 62_u64.pow(length));
@@ -81,14 +81,14 @@ fn numbers_at_or_above_the_capacity_are_rejected() {
 }
 
 #[test]
-fn invalid_lengths_are_rejected() {
+fn invalid_code_lengths_are_rejected() {
     for length in [0, 11, u32::MAX] {
         assert_eq!(ShortCode::new(length, 1).unwrap_err().option(), "length");
     }
 }
 
 #[test]
-fn invalid_codes_are_rejected_with_their_column() {
+fn decoding_an_invalid_code_reports_the_bad_characters_column_or_the_wrong_length() {
     let codes = ShortCode::new(4, 1).unwrap();
     assert!(matches!(codes.decode("bb-b"), Err(CodeError::Character { column: 3, .. })));
     for text in ["bbb", "bbbbb"] {

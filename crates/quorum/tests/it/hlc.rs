@@ -34,7 +34,7 @@ proptest! {
     }
 
     #[test]
-    fn readings_increase_whatever_the_wall_clock_shows(
+    fn hlc_timestamps_increase_whatever_the_wall_clock_shows(
         steps in prop::collection::vec((0..1_500_u64, prop::option::of(0..1_500_u64)), 1..60),
     ) {
         let (clock, wall) = clock_at(Nanos::ZERO);
@@ -69,7 +69,7 @@ fn a_counter_overflow_carries_into_the_next_millisecond_instead_of_wrapping() {
 }
 
 #[test]
-fn readings_from_a_year_ahead_are_rejected_once_the_wall_clock_is_fixed() {
+fn timestamps_issued_while_the_wall_clock_was_a_year_ahead_are_later_rejected() {
     let now = Nanos::from_secs(1_000);
     let year = Duration::from_secs(365 * 24 * 3600);
     let (broken, wall) = clock_at(now.saturating_add(year));
@@ -84,7 +84,7 @@ fn readings_from_a_year_ahead_are_rejected_once_the_wall_clock_is_fixed() {
 }
 
 #[test]
-fn a_reading_from_the_future_is_rejected_and_leaves_the_clock_unchanged() {
+fn a_timestamp_too_far_in_the_future_is_rejected_and_leaves_the_clock_unchanged() {
     let wall = ManualClock::new();
     wall.set(Nanos::from_secs(1_000));
     let clock = Hlc::builder().clock(&wall).build().unwrap();
@@ -120,7 +120,7 @@ fn an_hlc_time_can_be_created_from_milliseconds_and_a_counter() {
 }
 
 #[test]
-fn the_maximum_drift_is_at_most_one_day() {
+fn a_max_drift_above_one_day_is_a_configuration_error() {
     let day = Duration::from_secs(24 * 3600);
     assert!(Hlc::builder().max_drift(day).build().is_ok());
 

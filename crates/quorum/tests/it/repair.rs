@@ -71,7 +71,8 @@ proptest! {
         prop_assert_eq!(changed, b);
     }
 
-    /// The test never calls `expire`, and pushes hints with times that are out of order.
+    /// `pending` must skip expired hints even if `expire` is never called, and even if the hints
+    /// were not pushed in the order of their times.
     #[test]
     fn expired_hints_are_never_delivered(
         pushed in prop::collection::vec(0..10_u64, 0..10),
@@ -159,7 +160,7 @@ fn stored_for(days: u64) -> TombstoneStatus {
 }
 
 #[test]
-fn gc_removes_a_tombstone_only_if_no_node_has_a_recent_or_different_entry() {
+fn gc_keeps_a_tombstone_if_any_node_stored_it_recently_or_has_another_version() {
     let different = TombstoneStatus::new(&1, Some((&2, Duration::MAX)));
     let mut sweep =
         TombstoneGc::default().sweep(["a", "b"], ["old", "absent", "young", "different"]);

@@ -10,7 +10,8 @@ use voussoir_ratelimit::{Key, Limit, RateLimiter, TokenBucket};
 use crate::custom_model::{CustomModel, Workload};
 use crate::{manual, retry_after, size};
 
-/// Token buckets and the window algorithms, with `N` tokens per hour or per day.
+/// Templates for token bucket and window limits. `ada` replaces `N` with the number of tokens per
+/// hour or per day.
 const FORMS: [&str; 8] = [
     "N/h",
     "N/day",
@@ -65,7 +66,7 @@ fn a_limiter_with_10_000_distinct_per_key_limits_matches_the_reference_model() {
 }
 
 #[test]
-fn lowering_a_limit_grants_no_new_burst_and_raising_it_only_the_difference() {
+fn used_tokens_still_count_after_a_limit_is_lowered_or_raised() {
     for old in FORMS {
         for new in FORMS {
             let (limiter, _) = manual("blocked");
@@ -133,8 +134,9 @@ fn a_flood_of_keys_does_not_reset_exhausted_keys_or_exceed_max_keys() {
         assert!(limiter.check(&Key::new(&key).with_limit(slow)).is_allowed());
     }
 
-    // Flood the limiter with keys that have large limits. They use far more tokens than the key
-    // `bob`, but a smaller fraction of their limits, so the limiter must not evict `bob` for them.
+    // Flood the limiter with keys that each use half of a large limit. The key `bob` uses far fewer
+    // tokens but exhausts its small limit, so the limiter must not evict `bob` to make room for the
+    // flood.
     let mut allowed_for_bob = 0;
     for key in 1_000..20_000 {
         clock.advance(Duration::from_millis(10));

@@ -1,5 +1,5 @@
-//! Creating and combining decisions, as other limiter implementations do, and decisions for a cost
-//! of 0.
+//! Tests creating and combining `Decision` values, as a custom limiter would. Also tests the
+//! decisions for requests that cost 0 tokens.
 
 use std::time::Duration;
 

@@ -130,7 +130,7 @@ fn a_config_file_can_set_max_keys() {
 }
 
 #[test]
-fn the_message_for_a_restarted_limit_names_the_limit_and_its_plan() {
+fn reconfigure_names_the_limit_and_the_plan_when_a_limit_starts_from_scratch() {
     let (limiter, _) = manual("unlimited");
     let restarted = RateLimit::reconfigure(&limiter, plan("free", "9/h").into()).unwrap();
 
@@ -139,7 +139,7 @@ fn the_message_for_a_restarted_limit_names_the_limit_and_its_plan() {
 }
 
 #[test]
-fn the_last_call_of_with_plan_or_with_limit_on_a_key_wins() {
+fn with_plan_and_with_limit_override_each_other_on_a_key() {
     let limit = Limit::from(TokenBucket::per_hour(9));
     let ada = Key::new("ada");
 

@@ -61,7 +61,7 @@ fn checking_an_existing_key_does_not_allocate() {
 }
 
 #[test]
-fn an_empty_limiter_reports_nearly_all_its_memory() {
+fn memory_bytes_of_an_empty_limiter_is_within_10_percent_of_the_allocated_memory() {
     let builder = RateLimiter::builder(TokenBucket::per_hour(9)).clock(&ManualClock::new());
     let mut limiter = None;
     let allocated = allocation_counter::measure(|| limiter = builder.build().ok());
@@ -82,7 +82,7 @@ fn the_reported_memory_grows_by_what_the_keys_allocate() {
             for key in (0..50_u32).cycle().take(250) {
                 assert!(limiter.check(&key).is_allowed());
             }
-            // Add twice as many keys with a custom limit as `max_keys` allows, so that some are
+            // Add 100 keys that each have a custom limit. `max_keys` is 50, so some keys are
             // evicted.
             for key in 1..=100_u32 {
                 let key = Key::new(&key).with_limit(SlidingWindowLog::per_hour(key));

@@ -123,7 +123,7 @@ async fn the_when_down_option_decides_a_check_if_redis_returns_an_error() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_late_answer_never_reaches_another_caller() {
+async fn a_late_redis_reply_is_never_delivered_to_the_wrong_caller() {
     let Some(server) = Server::start(&[]) else { return };
 
     // This proxy sends every tenth reply slowly, byte by byte, so that it misses the timeout.
@@ -176,7 +176,7 @@ async fn a_late_answer_never_reaches_another_caller() {
 }
 
 #[tokio::test]
-async fn a_dropped_call_leaves_the_connection_usable() {
+async fn canceling_a_rate_limit_check_leaves_the_redis_connection_usable() {
     let Some(server) = Server::start(&[]) else { return };
     let redis = Redis::connect(&server.url()).await.unwrap().with_timeout(Duration::from_secs(10));
     let limiter = limiter(&redis);
@@ -278,7 +278,8 @@ async fn the_local_fallback_continues_from_the_last_known_usage() {
     }
 }
 
-/// In this scenario, Redis also holds a cache whose entries expire later than the limiter's.
+/// The test fills Redis with cache entries that expire later than the limiter's key. Redis must
+/// evict those unused entries, and keep the limiter's key.
 #[tokio::test]
 async fn volatile_lru_eviction_keeps_rate_limit_counts_that_are_in_use() {
     let Some(server) = Server::start(&["--maxmemory-policy", "volatile-lru", "--maxmemory", "8mb"])

@@ -9,7 +9,7 @@ use crate::server::Server;
 use crate::{connect, options, plan, poll_times};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn connections_together_allow_exactly_the_limit() {
+async fn limiters_on_separate_connections_allow_exactly_the_limit_in_total() {
     let Some(server) = Server::start(&[]) else { return };
     for text in ["500/h", "leaky 500/h queue 499", "fixed 500/day", "sliding 500/day", "log 500/h"]
     {
@@ -109,7 +109,7 @@ async fn idle_keys_expire_in_redis() {
 }
 
 #[tokio::test]
-async fn script_flush_causes_no_failed_or_double_counted_check() {
+async fn checks_succeed_and_count_once_when_the_redis_script_cache_is_flushed() {
     let Some(server) = Server::start(&[]) else { return };
     let mut control = server.connection();
     let limiter = options("fixed 1000000/365day").build(&connect(&server).await).unwrap();
@@ -206,7 +206,7 @@ async fn a_denial_from_before_a_refund_is_not_reused_after_the_refund() {
 }
 
 #[tokio::test]
-async fn a_limit_keeps_its_count_when_a_longer_one_is_added_or_removed() {
+async fn a_limit_keeps_its_count_when_a_limit_with_a_longer_period_is_added_or_removed() {
     let Some(server) = Server::start(&[]) else { return };
     let redis = connect(&server).await;
 
@@ -251,7 +251,7 @@ async fn limits_with_the_same_period_keep_their_counts_when_reordered() {
 }
 
 #[tokio::test]
-async fn reconfigure_reports_exactly_the_limits_that_start_from_scratch() {
+async fn reconfigure_reports_exactly_the_limits_whose_counts_are_reset() {
     const LIMITS: [&str; 5] = ["9/day", "leaky 9/day queue 8", "9/2day", "log 9/day", "unlimited"];
     let Some(server) = Server::start(&[]) else { return };
     let redis = connect(&server).await;

@@ -1,4 +1,5 @@
-//! Things that a new user may try.
+//! Tests of things that a new user may try, such as unusual keys or connecting before Redis has
+//! started.
 
 use std::sync::mpsc;
 use std::time::Duration;
@@ -10,7 +11,7 @@ use crate::server::Server;
 use crate::{connect, options};
 
 #[tokio::test]
-async fn the_limits_unlimited_and_blocked_work_and_unlimited_can_be_combined() {
+async fn a_redis_limiter_supports_the_special_limits_unlimited_and_blocked() {
     let Some(server) = Server::start(&[]) else { return };
     let redis = connect(&server).await;
 
@@ -27,7 +28,7 @@ async fn the_limits_unlimited_and_blocked_work_and_unlimited_can_be_combined() {
 }
 
 #[tokio::test]
-async fn the_observer_receives_the_redis_error_behind_a_fallback() {
+async fn the_observer_receives_the_redis_error_that_caused_a_fallback() {
     let Some(server) = Server::start(&[]) else { return };
     let control = &mut server.connection();
     let rules = ["SETUSER", "app", "on", ">pass", "~*", "+@all"];

@@ -16,8 +16,8 @@ use crate::server::Server;
 
 const FLOOD: usize = 4_096;
 const LATENCY: Duration = Duration::from_millis(40);
-/// The timeout of a call. It is shorter than the 16 round trips that Redis needs to answer all
-/// `FLOOD` calls.
+/// The timeout of a call. It is shorter than the time that Redis needs to answer all `FLOOD` calls,
+/// which is 16 round trips of at least `LATENCY` each.
 const TIMEOUT: Duration = Duration::from_millis(500);
 
 async fn process(proxy: &Proxy, queue_timeout: Duration) -> Redis {
@@ -59,7 +59,7 @@ pub(crate) async fn flood_two_processes(processes: [Redis; 2], burst: usize) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn two_processes_admit_exactly_the_limit_of_a_flood_and_deny_no_other_client() {
+async fn two_flooded_processes_admit_exactly_the_limit_and_still_serve_other_clients() {
     let Some(server) = Server::start(&[]) else { return };
     let proxy = Proxy::start(server.port(), LATENCY).await;
     let queue_timeout = Duration::from_secs(30);
@@ -79,7 +79,7 @@ async fn the_limit_stays_exact_during_a_flood_with_the_default_timeouts() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_flooded_keys_checks_are_denied_at_the_queue_timeout_but_other_keys_still_work() {
+async fn checks_for_a_flooded_key_are_denied_at_the_queue_timeout_but_other_keys_still_work() {
     let Some(server) = Server::start(&[]) else { return };
     let proxy = Proxy::start(server.port(), LATENCY * 2).await;
 
@@ -103,9 +103,10 @@ async fn a_flooded_keys_checks_are_denied_at_the_queue_timeout_but_other_keys_st
     }
 }
 
-/// The server answers more often than once per timeout, but it needs 4.8 s for all calls. If the
-/// queue timeout were fixed at 2 s instead of growing with the timeout, it would expire before the
-/// server is recognized as slow.
+/// Each round trip (300 ms) is within the timeout (700 ms), but all calls together take 4.8 s. A
+/// slow server counts as down after four timeouts, or 2.8 s. The default queue timeout must
+/// therefore grow with the timeout: if it stayed at 2 s, calls would be denied before `when_down`
+/// applies.
 #[tokio::test]
 async fn a_slow_server_counts_as_an_outage_so_the_when_down_option_applies() {
     let Some(server) = Server::start(&[]) else { return };

@@ -1,5 +1,5 @@
 //! Tests the recovery steps in the documentation of `LeasedSnowflake`. After Redis's clock has been
-//! an hour ahead, they must make ids available again without causing duplicates.
+//! an hour ahead, those steps must make ids available again without causing duplicates.
 
 use std::collections::HashSet;
 use std::time::{Duration, Instant};
@@ -36,7 +36,8 @@ async fn an_hour_long_wait_for_a_worker_id_is_logged_and_the_documented_recovery
     .await;
     host.set_clock_ahead(Duration::ZERO);
 
-    // Restarting the process is not enough, because the end of the wait is stored in Redis.
+    // Restarting the process is not enough, because Redis has stored the end time of its initial
+    // wait, which is still an hour away.
     assert!(timeout(2 * TTL, host.start_process(0)).await.is_err());
     let warning = warnings(&log).pop().expect("the wait is logged");
     let wait = warning.split(" wait=").nth(1).and_then(|rest| rest.split(['.', 's']).next());
@@ -49,7 +50,7 @@ async fn an_hour_long_wait_for_a_worker_id_is_logged_and_the_documented_recovery
 }
 
 #[tokio::test]
-async fn the_documented_steps_fix_a_lease_that_begins_in_an_hour() {
+async fn the_documented_recovery_fixes_a_lease_that_starts_an_hour_in_the_future() {
     let Some(host) = Host::start() else { return };
     let stuck = host.start_process_with_a_future_lease(1).await;
 

@@ -39,8 +39,8 @@ async fn a_simulation_gives_the_same_report_inside_and_outside_a_tokio_runtime()
     assert_eq!(play(1), std::thread::spawn(|| play(1)).join().unwrap());
 }
 
-/// Lists of known seeds rely on each seed always producing the same scenario. If you change this
-/// test, update those lists, too.
+/// Lists of seeds, such as `KNOWN_SEEDS` in `examples/simulate.rs`, rely on each seed always
+/// producing the same scenario. If you change this test, update those lists, too.
 #[test]
 fn a_known_seed_generates_the_same_scenario_as_in_earlier_versions() {
     assert_eq!(

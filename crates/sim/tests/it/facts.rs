@@ -70,7 +70,7 @@ fn idle_servers_have_the_configured_latency_percentiles() {
 }
 
 #[test]
-fn each_process_has_a_client_of_its_own() {
+fn each_simulated_process_has_its_own_client() {
     let scenario = outage(1, all_servers(FaultKind::Down)).client_start(TROUBLE.start).processes(7);
     let gives_up_at_first_failure = |cluster: Cluster| {
         assert_eq!(cluster.processes(), 7);

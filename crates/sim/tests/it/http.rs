@@ -62,7 +62,7 @@ fn class_of(kind: FaultKind, is_grpc: bool) -> Option<ErrorClass> {
 }
 
 #[test]
-fn statuses_mean_the_same_in_http_and_grpc() {
+fn a_simulated_error_status_gets_the_same_error_class_over_http_and_grpc() {
     let cases = [
         (status(429, true), ErrorClass::Refused { retry_after: Some(secs(1)) }),
         (status(429, false), ErrorClass::Refused { retry_after: None }),
@@ -79,13 +79,13 @@ fn statuses_mean_the_same_in_http_and_grpc() {
 }
 
 #[test]
-fn the_method_or_the_grpc_path_tells_whether_a_call_is_idempotent() {
+fn the_http_method_or_the_grpc_path_shows_whether_a_simulated_call_is_idempotent() {
     for is_grpc in [false, true] {
         let neighbor = Neighbor::new(CallKind::StalledUpload, secs(0)..secs(1));
         let scenario = Scenario::new().rate(5.0).calls(GOOD_KINDS).neighbor(neighbor).grpc(is_grpc);
 
-        // If an assertion panics inside the client, the simulator sees a call that never ends, and
-        // `check` returns an error.
+        // The assertions below run inside the simulated client, but can still fail the test: after
+        // a panic, the simulator sees a call that never ends, and `check` returns an error.
         let result = scenario.check(|cluster| {
             async move |call: Call| {
                 let service = cluster.clone().map_request(|request: Request<SimBody>| {

@@ -55,7 +55,7 @@ fn changing_a_servers_weight_changes_its_capacity() {
 }
 
 #[test]
-fn failover_is_expected_only_if_the_healthy_weight_suffices() {
+fn failover_is_checked_only_if_the_healthy_servers_have_enough_capacity() {
     let applies = |scenario: Scenario| {
         let report = scenario.fault(first_server(FaultKind::Down)).run(round_robin).unwrap();
         check_of(&report, Property::Failover).is_some()
@@ -135,7 +135,7 @@ fn a_client_that_ignores_membership_changes_fails_but_the_baseline_client_does_n
 }
 
 #[test]
-fn a_client_that_starts_during_an_outage_fails_from_its_first_call() {
+fn client_start_can_delay_the_first_call_until_an_outage_has_begun() {
     let scenario = outage(1, all_servers(FaultKind::Down)).client_start(TROUBLE.start);
     let gives_up_at_first_failure = |cluster| breaker(cluster, secs(1000));
 
@@ -182,7 +182,7 @@ fn a_batch_loses_calls_to_the_servers_rate_limit_unless_the_policy_has_that_limi
 }
 
 #[test]
-fn pausing_on_refusals_does_not_turn_load_shedding_into_an_outage() {
+fn pause_on_refusal_does_not_turn_a_servers_load_shedding_into_an_outage() {
     let failed = |scenario: &Scenario, policy: PolicyBuilder| {
         let client = |cluster: Cluster| {
             let policy = policy.clone().attempt_timeout(cluster.timeout()).retry(Retry::default());
@@ -228,7 +228,7 @@ fn a_worker_pool_does_not_count_time_in_its_backlog_as_waiting() {
 }
 
 #[test]
-fn under_an_unknown_quota_a_worker_pool_loses_calls_with_retries_but_not_with_policy_batch() {
+fn the_batch_policy_loses_no_calls_to_an_unknown_rate_limit_but_plain_retries_do() {
     let batch = Fault::new(FaultKind::Spike { factor: 1_000.0 }, Duration::ZERO..secs(1));
     let scenario = Scenario::new().rate(1.0).fault(batch).rate_limit(20, 20).worker_pool(32);
     let failed = |policy| run_layer(&scenario, &policy).client().failed;

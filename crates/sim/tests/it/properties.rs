@@ -1,4 +1,5 @@
-//! For each property, a bad client violates it and a good client satisfies it in the same scenario.
+//! Tests that the simulator's properties tell bad clients from good ones, and when a property is
+//! excused or not checked.
 
 use std::time::Duration;
 
@@ -193,7 +194,7 @@ fn failover_and_avoidance_are_not_checked_for_a_client_that_does_not_choose_serv
 }
 
 #[test]
-fn only_a_client_that_chooses_servers_reaches_a_standby() {
+fn a_standby_server_gets_calls_only_from_a_client_that_picks_servers_itself() {
     let scenario = outage(2, first_server(FaultKind::Down)).standby([1]);
     let report = scenario.run(first_that_works).unwrap();
     assert_holds(&report, Property::Failover);

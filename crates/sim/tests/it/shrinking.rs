@@ -5,7 +5,8 @@ use voussoir_sim::{CallKind, CheckError, FaultKind, Ingredient, Property, Report
 
 use crate::common::*;
 
-/// Returns a simulation in which `three_attempts` violates only `Amplification`.
+/// Returns a simulation with one server that crashes. It allows violations of every property except
+/// `Amplification`, which the client `three_attempts` violates.
 fn crashes() -> Simulation {
     let simulation = Simulation::new().servers(1).rate(10.0).fault(FaultKind::Crash);
     let others = Property::ALL.iter().filter(|&&property| property != Property::Amplification);
@@ -20,7 +21,7 @@ fn violation(simulation: &Simulation) -> Report {
 }
 
 #[test]
-fn shrinking_removes_what_the_violation_does_not_need() {
+fn shrinking_removes_the_parts_of_a_scenario_that_the_violation_does_not_need() {
     let simulation = [Ingredient::SlowStart, Ingredient::Membership, Ingredient::Grpc]
         .into_iter()
         .fold(crashes(), |simulation, ingredient| simulation.ingredient(ingredient, 0.999));

@@ -66,7 +66,7 @@ fn a_summary_adds_up_the_reports_of_several_scenarios() {
 }
 
 #[test]
-fn a_client_with_only_a_timeout_equals_the_baseline_with_any_number_of_servers() {
+fn a_client_with_only_a_timeout_gets_the_same_results_as_the_baseline_client() {
     let summary =
         Simulation::new().utilization(0.9).all_ingredients().run(0..4, one_attempt).unwrap();
     assert_eq!(summary.client(), summary.baseline());
@@ -95,7 +95,7 @@ fn a_summary_says_what_was_not_tested() {
 }
 
 #[test]
-fn a_comparison_summarizes_both_clients_and_continues_past_violations() {
+fn a_comparison_runs_all_seeds_for_both_clients_even_if_a_property_is_violated() {
     let simulation = occasional_errors();
     let stays_open = |cluster| breaker(cluster, secs(60));
     let comparison = simulation.compare(0..2, one_attempt, stays_open).unwrap();

@@ -88,7 +88,7 @@ fn assert_linear(read: impl Fn(&HeaderMap)) {
 }
 
 #[test]
-fn classifying_a_response_takes_linear_time() {
+fn classifying_a_response_takes_time_linear_in_the_header_size() {
     assert_linear(|headers| {
         black_box(DefaultClassifier.response(StatusCode::TOO_MANY_REQUESTS, headers));
     });

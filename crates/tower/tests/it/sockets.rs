@@ -127,7 +127,7 @@ async fn ask(address: SocketAddr, request: &str) -> String {
 }
 
 #[tokio::test]
-async fn upgraded_connections_work_and_hold_no_permit() {
+async fn upgraded_connections_work_without_holding_a_bulkhead_permit() {
     let service = Service::new();
     let address = serve(service.app.clone()).await;
     let mut stream = TcpStream::connect(address).await.unwrap();
@@ -195,7 +195,7 @@ async fn expect_100_continue_works_through_the_stack_of_layers() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn clients_that_disconnect_at_any_time_leak_no_permit() {
+async fn client_disconnects_do_not_leak_bulkhead_permits() {
     let service = Service::new();
     let address = serve(service.app.clone()).await;
     let requests = [

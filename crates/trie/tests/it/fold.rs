@@ -63,8 +63,8 @@ fn the_case_option_implements_unicode_full_case_folding() {
         }
     }
 
-    // Case folding must change nothing else. Skip Korean letters and the separator (U+0000), which
-    // have special rules.
+    // Case folding must change only the characters that `CaseFolding.txt` lists. Skip Korean
+    // letters and the separator (U+0000), which have special rules.
     for row in characters
         .iter()
         .skip(1)
@@ -77,8 +77,8 @@ fn the_case_option_implements_unicode_full_case_folding() {
     }
 }
 
-/// The standard library and ICU have newer Unicode data than Debian's files, so they cover more
-/// characters.
+/// Another test checks case folding against the files in Debian's `unicode-data` package. The
+/// standard library and ICU have newer Unicode data, so this test covers more characters.
 #[test]
 fn case_folding_agrees_with_the_standard_library_and_icu() {
     let changes = CodePointSetData::new::<ChangesWhenCasefolded>();
@@ -113,7 +113,7 @@ fn all_default_ignorable_characters_are_ignored() {
 /// If the two Unicode crates used different versions, a newly added combining mark could count as
 /// part of a letter for folding, but not for highlighting. If this test fails, update both crates.
 #[test]
-fn normalization_and_segmentation_know_the_same_version_of_unicode() {
+fn the_normalization_and_segmentation_crates_use_the_same_unicode_version() {
     let (normalization, ..) = unicode_normalization::UNICODE_VERSION;
     let (segmentation, ..) = unicode_segmentation::UNICODE_VERSION;
     assert_eq!(u64::from(normalization), segmentation);
@@ -168,7 +168,7 @@ proptest! {
     }
 
     #[test]
-    fn typed_prefixes_find_their_string_and_are_highlighted(text in mixed_text(), fold in fold()) {
+    fn typing_a_prefix_finds_the_full_string_and_highlights_the_prefix(text in mixed_text(), fold in fold()) {
         let mut builder = Index::builder().fold(fold);
         builder.add(&text, 1).unwrap();
         let index = builder.build().unwrap();
@@ -230,7 +230,7 @@ const SAME: &[&[&str]] = &[
 ];
 
 #[test]
-fn spellings_of_a_word_find_each_other_and_complete_while_typing() {
+fn search_and_autocomplete_find_a_word_by_its_other_spellings() {
     for spellings in SAME {
         for text in *spellings {
             for reader in readers(Fold::ALL, text) {

@@ -12,7 +12,7 @@ fn assert_near(reported: usize, counted: i64) {
 }
 
 #[test]
-fn the_memory_bytes_of_an_index_is_close_to_the_allocated_memory() {
+fn an_index_reports_about_as_much_memory_as_it_allocates() {
     let strings = many(50_000);
     let mut index = None;
     let counted = measure(|| index = Some(Index::build(strings.clone()).unwrap()));
@@ -20,7 +20,7 @@ fn the_memory_bytes_of_an_index_is_close_to_the_allocated_memory() {
 }
 
 #[test]
-fn a_suggesters_memory_bytes_includes_upserts_and_removals() {
+fn a_suggesters_reported_memory_includes_upserts_and_removals() {
     for count in [10, 1_000, 30_000] {
         let strings = many(count);
         let suggest = Suggester::new(Index::builder().build().unwrap());
@@ -40,7 +40,7 @@ fn a_suggesters_memory_bytes_includes_upserts_and_removals() {
 }
 
 #[test]
-fn a_suggesters_memory_bytes_is_close_to_the_allocated_memory() {
+fn a_suggester_reports_about_as_much_memory_as_it_allocates() {
     let strings = many(20_000);
     let mut kept = None;
     let counted = measure(|| {

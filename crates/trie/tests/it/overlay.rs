@@ -1,5 +1,5 @@
-//! Compares a suggester's readers with a `BTreeMap`, using enough changes to split the nodes of the
-//! overlay's tree.
+//! Compares a suggester's readers with a `BTreeMap`. The test makes enough changes to split nodes
+//! in the overlay, which is the tree that holds the changes since the last compaction.
 
 use std::collections::BTreeMap;
 
@@ -41,7 +41,7 @@ enum Run {
     Put(u32, u32, u32),
     /// Removes a series of keys, given in the same way as for `Put`.
     Remove(u32, u32, u32),
-    /// Takes a reader, which must not see any later changes.
+    /// Creates a `SuggesterReader`, which is a snapshot and must not see any later changes.
     Read,
 }
 

@@ -85,7 +85,7 @@ fn each_korean_syllable_has_a_unique_key_with_case_folding_and_with_full_folding
 }
 
 #[test]
-fn with_case_folding_a_base_letter_does_not_match_a_composed_latin_or_kana_letter() {
+fn case_folding_does_not_ignore_diacritics_on_latin_or_kana_letters() {
     for (text, query) in [("ą", "a"), ("が", "か")] {
         assert_eq!(readers(Fold::CASE, text)[0].complete(query).count(), 0);
     }

@@ -24,8 +24,8 @@ fn top_ten(table: &[Row<'_>]) -> impl Fn(&str) -> Vec<u64> + use<> {
     move |typed| search_box.suggest(typed).take(10).map(|hit| hit.payload()).collect()
 }
 
-/// Returns a baseline for comparison, which simply chains an index's word search and its fuzzy
-/// completion.
+/// Returns a simple search function to compare `SearchBox` with. It returns the first ten row ids
+/// from `Index::search`, followed by a fuzzy `Index::complete`.
 fn plain_queries(table: &[Row<'_>]) -> impl Fn(&str) -> Vec<u64> + use<> {
     let mut builder = Index::builder().fold(Fold::ALL).terms(true).duplicates(Duplicates::Max);
     for &(id, name, weight) in table {
@@ -104,7 +104,7 @@ fn share_found(queries: &[(u64, String)], suggest: impl Fn(&str) -> Vec<u64>) ->
 }
 
 #[test]
-fn a_name_is_usually_found_by_a_misspelling_of_a_rare_later_word() {
+fn a_misspelled_rare_word_from_inside_a_name_usually_finds_the_name() {
     let seed = test_support::seed();
     let mut random = Rng::with_seed(seed);
 
@@ -257,7 +257,7 @@ fn a_very_long_query_word_matches_only_without_typos() {
 }
 
 #[test]
-fn a_low_weight_row_ranks_below_heavier_rows_only_if_they_match_equally_well() {
+fn a_low_weight_row_outranks_heavier_rows_only_if_it_is_a_closer_match() {
     let mut table: Vec<_> = (1..=20).map(|id| (id, "Station North", 9)).collect();
     table.push((0, "Rio Grande do Norte", 1));
     let search_box = SearchBox::build(table).unwrap();
@@ -268,7 +268,7 @@ fn a_low_weight_row_ranks_below_heavier_rows_only_if_they_match_equally_well() {
 }
 
 #[test]
-fn a_one_letter_word_can_match_as_a_typo_but_the_middle_of_a_word_does_not_match() {
+fn a_wrong_one_letter_word_is_tolerated_but_matches_cannot_start_mid_word() {
     let suggest = top_ten(&[(1, "Vitamin C", 1), (2, "MacBook", 1), (3, "アメリカ合衆国", 1)]);
 
     assert_eq!(suggest("vitamin d"), [1]);

@@ -103,7 +103,7 @@ fn no_change_is_lost_while_compacted_indexes_are_swapped_in() {
 }
 
 #[test]
-fn increases_and_updates_of_many_threads_add_up() {
+fn concurrent_increase_and_update_calls_do_not_lose_any_weight_change() {
     let suggest = Suggester::new(version(0));
     let each = rounds(2_000, 50_000);
 

@@ -74,7 +74,7 @@ fn a_string_deleted_during_a_compaction_stays_deleted() {
 }
 
 #[test]
-fn compactions_can_be_swapped_in_in_any_order() {
+fn swapping_in_two_compacted_indexes_out_of_order_loses_no_change() {
     let suggest = Suggester::new(one("a"));
     let (early, early_checkpoint) = suggest.compact().unwrap();
     suggest.upsert("b", 2).unwrap();
@@ -99,7 +99,7 @@ fn changes_that_were_compacted_during_a_build_are_kept() {
 }
 
 #[test]
-fn a_compaction_does_not_undo_a_swap() {
+fn swap_rejects_a_compacted_copy_of_an_index_that_has_since_been_replaced() {
     let suggest = Suggester::new(one("a"));
     let (compacted, checkpoint) = suggest.compact().unwrap();
     suggest.swap(one("z"), suggest.checkpoint()).unwrap();

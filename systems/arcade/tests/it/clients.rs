@@ -93,7 +93,7 @@ async fn the_centrifuge_client_recovers_messages_through_a_gateway() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn apprise_notifies_through_a_gateway() {
+async fn the_apprise_cli_sends_a_notification_through_a_gateway() {
     let arcade = Arcade::start(&[]).await;
     if has_python(&["apprise"]) {
         let url = gateway_to(&arcade, "notify").await + "/ada";

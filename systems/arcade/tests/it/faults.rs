@@ -13,7 +13,7 @@ use crate::support::{ARCADE, Arcade, Ports, SYSTEMS};
 use crate::usage::{family, runs};
 
 #[tokio::test]
-async fn each_system_stops_and_starts_while_the_others_answer() {
+async fn each_system_can_be_stopped_and_restarted_while_the_other_systems_keep_responding() {
     let arcade = Arcade::start(&[]).await;
     let processes = family(arcade.program.id());
 
@@ -146,7 +146,7 @@ fn a_port_conflict_error_names_the_system_and_the_option() {
 }
 
 #[test]
-fn a_kv_node_port_conflict_suggests_the_resp_and_data_options() {
+fn the_error_for_a_kv_node_port_conflict_suggests_setting_kv_resp_and_kv_data() {
     let first = Ports::free().kv;
     let _used = TcpListener::bind(("127.0.0.1", first + 2)).unwrap();
     let error = error_with("--set=kv.resp", &format!("127.0.0.1:{first}"));

@@ -79,8 +79,9 @@ impl Arcade {
 
         let log = Log(data.directory().join("log"));
         let options = ports.options();
-        // Set `CHAT_STORE` to an unreachable database. If the arcade passed this variable on, chat
-        // would fail to start.
+        // The arcade must not pass its own `CHAT_STORE` variable on to the chat service. Set it to
+        // an unreachable database, so that the service would fail to start if it inherited the
+        // variable.
         let script = r#"cd "${0%/*}"; unset RUST_LOG; export CHAT_STORE=postgres://127.0.0.1:1/none
             exec "$@" 2>>"$0""#;
         let command = ["sh", "-c", script, log.0.to_str().unwrap(), ARCADE];
@@ -136,7 +137,7 @@ impl Arcade {
         status(self.request(system, line)).await == 200
     }
 
-    /// Returns a new token for `ada`.
+    /// Returns a new API token for the demo user `ada` on the service named `system`.
     pub(crate) async fn token(&self, system: &str) -> String {
         let request = self.request(system, "POST /account/tokens");
         ok(request.basic_auth("ada", Some(PASSWORD))).await["token"].as_str().unwrap().to_owned()
@@ -167,7 +168,8 @@ impl Arcade {
         ok(create.json(&json!({ "members": ["bob"] }))).await;
     }
 
-    /// Opens a WebSocket through the gateway, sends a message to Bob, and closes it.
+    /// Opens a WebSocket through the gateway, sends a chat message to the user `bob`, and closes
+    /// the socket.
     pub(crate) async fn write_to_bob(&self, token: &str, text: &str) {
         let gateway = TcpStream::connect(self.program.url("").replace("http://", "")).await;
         let url = "ws://chat.localhost/connection/websocket";

@@ -1,5 +1,5 @@
-//! The routes that only the demo page needs, which shows two simulated phones. `--no-demo` removes
-//! these routes.
+//! The routes that only the demo page needs. That page shows two simulated phones. `--no-demo`
+//! removes these routes.
 
 use std::time::Duration;
 

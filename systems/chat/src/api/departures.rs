@@ -16,7 +16,8 @@ pub(super) async fn list(
     Ok(Json(former_members::departures(&app.db, &user, cursor.parse()?.as_ref()).await?))
 }
 
-/// Allows the owner of a group to add the user again.
+/// Removes a group from the list of groups that the user has left, which allows the group's owner
+/// to add the user again.
 pub(super) async fn remove(
     app: Shared,
     User(user): User,

@@ -1,4 +1,5 @@
-//! The demo page with two phones, whose files are in the `web` directory.
+//! The demo page, which shows a chat on two simulated phones. The page's files are in the `web`
+//! directory.
 
 use common::{Page, accounts};
 

@@ -27,7 +27,8 @@ use crate::ids::UserName;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Upgrades the connection. The `Account` extractor rejects cross-site requests.
+/// Upgrades the connection to a WebSocket. No origin check is needed here, because the `Account`
+/// extractor rejects cross-site requests.
 pub(super) async fn upgrade(
     app: Shared,
     account: Option<Account>,
@@ -90,8 +91,9 @@ async fn connect(
     let user = UserName::from(&account);
     let (epoch, end_of_epoch) = app.failover.epoch();
     tokio::select! {
-        // Check for the end of the epoch first. If the session ran one more step, it could report
-        // the same lost messages again, which would end the next epoch, too.
+        // An epoch ends when the database is found to have lost messages. Check for that first,
+        // because if the session ran one more step, it could report the same loss again and so end
+        // the next epoch, too.
         biased;
         () = end_of_epoch => Err(Close::NEW_EPOCH),
         () = app.accounts.revoked(&account) => Err(Close::UNAUTHORIZED),

@@ -1,4 +1,5 @@
-//! Conversations, and the two counters that tell whether one has changed.
+//! The queries for conversations. Each conversation has two counters, `last_seq` and
+//! `members_version`, which tell whether its messages or its members have changed.
 
 use common::db::{self, Db, FromRow, Row, Tx, sql};
 
@@ -107,7 +108,8 @@ pub(crate) async fn insert(
     Ok(tx.execute(insert).await? > 0)
 }
 
-/// Locks a conversation, adds `step` to its last sequence number, and returns the result.
+/// Locks a conversation, adds `step` to its last sequence number, and returns the new number.
+/// Returns `None` if the conversation does not exist.
 pub(crate) async fn advance(tx: &mut Tx, id: &ConversationId, step: i64) -> Result<Option<Seq>> {
     tx.optional(sql!(
         "update conversations set last_seq = last_seq + :step where id = :id returning last_seq",

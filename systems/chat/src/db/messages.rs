@@ -1,4 +1,5 @@
-//! The messages. Each is stored once, whatever the size of its conversation, and never changes.
+//! The queries for messages. A message is stored once, no matter how many members its conversation
+//! has, and never changes.
 
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;

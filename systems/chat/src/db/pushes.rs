@@ -18,8 +18,8 @@ pub(crate) struct Unpushed {
 
 db::from_row!(Unpushed { seq, sender, age });
 
-/// How far a conversation's push notifications have got. They are sent in rounds, each of which
-/// covers a batch of new messages.
+/// The progress of a conversation's push notifications. The notifications are sent in rounds, and
+/// each round covers a batch of new messages.
 pub(crate) struct Progress {
     pub(crate) pushed_seq: Seq,
     /// The time until the next round of push notifications may start, in milliseconds.

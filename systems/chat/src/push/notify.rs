@@ -63,8 +63,8 @@ impl Notify {
             return Err(format!("invalid --notify {url}: expected http://HOST:PORT").into());
         }
 
-        // Keep the default rule, which opens the breaker only while no call succeeds. That way,
-        // errors for one recipient do not stop the push messages for everybody else.
+        // Keep the breaker's default settings, with which it opens only while no call succeeds.
+        // That way, errors for one recipient do not stop the push messages for everybody else.
         let breaker = CircuitBreaker::builder().observer(observe::tracing("notify"));
         let policy = Policy::builder().timeout(TIMEOUT).breaker(breaker).build()?;
         let layer = PolicyLayer::new(policy).body_timeout(TIMEOUT);

@@ -56,7 +56,7 @@ async fn concurrent_uploads_cannot_exceed_their_owners_quota() {
 }
 
 #[tokio::test]
-async fn deleting_an_upload_frees_the_quota_even_after_leaving_its_group() {
+async fn a_user_who_has_left_a_group_can_still_delete_an_upload_to_free_quota() {
     let data = Data::local();
     let node = start(&data, &["--quota", "8kB"]);
     let (id, [ada, bob]) = new_group(&node).await;

@@ -11,8 +11,9 @@ use crate::support::CHAT;
 
 const SOCKET: &str = "/connection/websocket";
 
-/// The bytes by which one user can grow the database during an attack. This covers the messages
-/// that the rate limits allow, including their indexes, or 2,000 invitations.
+/// The number of bytes by which one user may grow the database while the conformance suite floods a
+/// route. That is enough for the messages that the rate limits allow, including their indexes, or
+/// for 2,000 invitations.
 const ROWS: u64 = 5_000_000;
 
 #[test]
@@ -41,8 +42,8 @@ impl System for Chat {
             .routes(socket_routes());
 
         if is_long() {
-            // Enable push messages, so that each message also enqueues jobs. Nothing listens at
-            // this address, and those failures must not affect the chat's clients.
+            // Enable push notifications, so that each message also enqueues jobs. Nothing listens
+            // at this address, so the notifications fail, which must not affect the chat's clients.
             description = description.options(&[
                 "--notify",
                 "http://127.0.0.1:1",

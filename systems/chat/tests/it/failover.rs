@@ -33,8 +33,10 @@ async fn fail_over(db: &Db, id: &str, kept: i64, added: i64) {
 }
 
 /// Makes a node serve 64 messages with timestamps far in the future, as if the database's clock had
-/// jumped back since they were written. To detect lost commits, a node checks that the newest
-/// messages it has served (its *witnesses*) still exist, and these 64 will look like the newest.
+/// jumped back since they were written.
+///
+/// To detect lost commits, a node checks that the 64 newest messages it has seen still exist. The
+/// messages from the future compete with the real ones for those 64 places.
 async fn read_from_the_future(db: &Db, socket: &mut Socket, id: &str) {
     let insert = sql!(
         "with recursive numbers(n) as (select 1 union all select n + 1 from numbers where n < 64)
@@ -98,8 +100,9 @@ async fn clients_are_told_to_reload_after_a_failover_loses_commits() {
 
         let mut reader = None;
         if is_connected {
-            // Keep the reader from confirming messages. A real failover would lose their receipts,
-            // too, but `fail_over` does not touch receipts.
+            // Keep the reader from confirming messages, which it would do by answering pings.
+            // Confirmations are stored as delivery receipts. A real failover would lose those
+            // receipts along with the messages, but `fail_over` would leave them behind.
             reader.insert(Socket::subscribed(node, &members[1], &id).await).answers_pings = false;
         }
 
@@ -111,9 +114,10 @@ async fn clients_are_told_to_reload_after_a_failover_loses_commits() {
         }
 
         if has_jumped {
-            // Wait for the node's next check for lost commits, which runs every second. The check
-            // discards witnesses with older timestamps, but it must keep the messages that the node
-            // has just committed.
+            // Wait for the node's next check for lost commits, which runs every second. After a
+            // check, the node remembers only the messages with the newest timestamps. It must also
+            // remember the messages that it has just committed, although they look older than those
+            // from `read_from_the_future`.
             tokio::time::sleep(Duration::from_millis(1200)).await;
         }
 

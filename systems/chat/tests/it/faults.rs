@@ -18,7 +18,8 @@ use crate::support::{CHAT, OPTIONS, User, group, new_group, start};
 
 const WRITERS: usize = 20;
 
-/// A user who writes one message after another, and records all messages of the group.
+/// A user who sends one message after another to a group, and records the messages that arrive from
+/// the group.
 struct Writer {
     user: User,
     id: String,

@@ -81,9 +81,9 @@ async fn a_message_is_sent_then_delivered_then_read() {
     assert_eq!(ping(&mut reader).await, "{}");
     sender.say(&id, "two").await;
     assert_eq!(reader.text().await, "two");
-    // Eve reads both messages, but the sender sees the receipt of the slowest member, Bob. A pong
-    // confirms delivery of the messages sent before its ping, so Bob's pong confirms only message
-    // 1.
+    // The sender's receipt shows the progress of the slowest member. Eve reads both messages, so
+    // that member is Bob. His pong (`{}`) confirms delivery of only message 1, because message 2
+    // was sent after the ping.
     Socket::of(&node, &eve).await.mark_read(&id, 2).await;
     reader.send("{}").await;
     assert_eq!(sender.push().await["pub"]["data"], json!({ "delivered": 1, "read": 0 }));

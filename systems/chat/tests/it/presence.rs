@@ -28,7 +28,7 @@ async fn expect_online(node: &Program, observer: &User, id: &str, names: &[&str]
 }
 
 #[tokio::test]
-async fn a_user_is_online_until_the_last_socket_ends() {
+async fn a_user_is_online_until_their_last_socket_closes() {
     let data = Data::new();
     let node = start(&data, &[]);
     let (id, [ada, bob]) = new_group(&node).await;

@@ -174,7 +174,7 @@ async fn a_message_too_recent_for_one_push_job_is_pushed_by_the_next_job() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_notify_error_for_one_recipient_does_not_affect_other_recipients() {
+async fn a_notify_service_error_for_one_recipient_does_not_affect_other_recipients() {
     let answer = async |name: String| match name.as_str() {
         "p1" => StatusCode::INTERNAL_SERVER_ERROR.into_response(),
         "p2" => (StatusCode::TOO_MANY_REQUESTS, [("retry-after", "300")]).into_response(),
@@ -246,7 +246,7 @@ async fn a_push_message_reaches_the_notify_service_with_its_traceparent_after_a_
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_outage_of_notify_opens_the_breaker_and_postpones_the_jobs() {
+async fn an_outage_of_the_notify_service_opens_the_breaker_and_postpones_push_jobs() {
     let data = Data::new();
     let node = start(
         &data,

@@ -94,7 +94,7 @@ pub(crate) async fn users(node: &Program, numbers: Range<usize>) -> Vec<User> {
     users
 }
 
-/// Adds accounts that never sign in, with one statement. Returns their names.
+/// Adds `count` accounts that never sign in, using a single SQL statement. Returns their names.
 pub(crate) async fn offline_users(data: &Data, count: usize) -> Vec<String> {
     let names: Vec<_> = (0..count).map(|number| format!("offline{number}")).collect();
     let rows = db::rows(names.iter().map(|name| (name, "user")));

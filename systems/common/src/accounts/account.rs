@@ -20,9 +20,9 @@ pub struct Account {
 }
 
 db::id!(
-    /// The number of times that an account's tokens had been revoked when the account was
-    /// authenticated. If there has been another revocation since then, the authenticated `Account`
-    /// can no longer create tokens.
+    /// A counter that increases each time an account's tokens are revoked. An `Account` remembers
+    /// the value from when it was authenticated, and can no longer create tokens once the counter
+    /// has increased.
     pub(super) Generation
 );
 

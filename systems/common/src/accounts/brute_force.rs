@@ -25,10 +25,11 @@ pub(super) const KNOWN_FOR: Duration = Duration::from_secs(365 * 24 * 3600);
 /// The number of browsers, and of networks, that an account remembers.
 const MAX_KNOWN: i64 = 20;
 
-/// The number of keys that each limiter can hold. It is large so that an attacker cannot cheaply
-/// reset an account's limit by getting the account's key evicted. Evicting a key from a full
-/// limiter takes about 2 million new keys, and gains 100 guesses, so each extra guess costs 20,000
-/// requests. Only recently used keys need memory.
+/// The number of keys that each limiter can hold. Only recently used keys need memory.
+///
+/// The number is large so that an attacker cannot cheaply reset an account's limit by getting the
+/// account's key evicted. An eviction from a full limiter takes about 2 million requests with new
+/// keys, and gives the attacker only 100 more guesses, which is 20,000 requests per guess.
 const MAX_KEYS: usize = 4_000_000;
 
 /// Whether a client's browser or network has signed in to the account before.

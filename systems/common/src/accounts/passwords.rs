@@ -23,9 +23,9 @@ const CACHED_FOR: Duration = Duration::from_secs(10);
 /// The longest wait for a hashing thread.
 const MAX_WAIT: Duration = Duration::from_secs(10);
 
-/// The bulkhead priority for hashing new passwords, and for strangers, which are clients whose
-/// browser and network the account has not used before. Known clients have the higher priority 0,
-/// so that strangers cannot crowd them out.
+/// The bulkhead priority for hashing new passwords, and for checking the passwords of strangers. A
+/// stranger is a client with a browser and a network that are both new to the account. Known
+/// clients have the higher priority 0, so that strangers cannot crowd them out.
 const LOW_PRIORITY: u8 = 1;
 
 pub(super) struct Passwords {

@@ -41,12 +41,12 @@ impl Rechecks {
 // The methods that return a `Result` fail if the database is not available.
 #[allow(clippy::missing_errors_doc)]
 impl Accounts {
-    /// Revokes a token, and the tokens that were created with it.
+    /// Revokes a token, and any tokens that were created using that token.
     pub async fn revoke(&self, token: &str) -> Result<(), AccountError> {
         self.revoke_hash(&hash(token)).await
     }
 
-    /// Revokes all tokens, sessions, and codes of an account, and ends its connections.
+    /// Revokes all tokens, sessions, and single-use codes of an account, and ends its connections.
     pub async fn revoke_all(&self, name: &str) -> Result<(), AccountError> {
         disk::with_reserve(async {
             let mut tx = self.0.db.begin().await?;

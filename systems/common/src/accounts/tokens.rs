@@ -170,9 +170,10 @@ impl Accounts {
 
     /// Uses up a code. Returns its account, or [`AccountError::Unauthorized`].
     pub async fn redeem(&self, code: &str, purpose: &str) -> Result<Account, AccountError> {
-        // Delete the code and read the account's generation in one statement. With two statements,
-        // a revocation could come in between, and the returned `Account` would carry the new
-        // generation and so survive the revocation.
+        // Revoking an account's tokens increments the account's `generation`. Delete the code and
+        // read the generation in one statement. With two statements, a revocation could come in
+        // between, and the returned `Account` would carry the new generation and so survive the
+        // revocation.
         let delete = sql!(
             "delete from account_tokens
              where hash = :code and purpose = :purpose and expires > now_ms()

@@ -47,8 +47,8 @@ pub(super) enum Database {
 pub(super) struct Snapshot {
     /// The name of the file.
     pub(super) name: String,
-    /// The objects that the copy refers to, or `None` if the system has no `referenced_objects`
-    /// view.
+    /// The names of the stored objects that rows in the copy refer to, or `None` if the database
+    /// has no `referenced_objects` view to list them.
     pub(super) objects: Option<Vec<String>>,
 }
 

@@ -1,4 +1,5 @@
-//! Relays hints between the nodes, through Redis pub/sub.
+//! Relays hints between the nodes, through Redis pub/sub. A hint tells readers what has changed in
+//! the database, so that they need not poll.
 //!
 //! Each node publishes a heartbeat at least once per second, and expects to receive its own
 //! heartbeat back. This single check detects a frozen server, a connection that has gone silent,
@@ -33,7 +34,7 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 /// The backoff after a failure.
 const PAUSE: Duration = Duration::from_millis(200);
 
-/// How often readers poll while the subscription is down.
+/// How often all readers are woken to poll the database while the Redis subscription is down.
 const POLL: Duration = Duration::from_secs(2);
 
 /// The maximum number of distinct hints that can wait to be published, and thus the most hints in

@@ -14,8 +14,8 @@ const MAX_SIZE: usize = 500;
 
 type Call<I, O> = (I, oneshot::Sender<Result<O, DbError>>);
 
-/// Collects concurrent calls into batches, as a data loader does for reads, and a group commit for
-/// writes. Cloning is cheap.
+/// Collects concurrent calls into batches. For reads, this pattern is known as a data loader, and
+/// for writes, as group commit. Cloning is cheap.
 ///
 /// Only one batch of up to 500 calls runs at a time, so there are fewer round trips per call as the
 /// load rises. Each batch waits 2 ms for more calls to arrive. The queue holds one more batch, and

@@ -53,7 +53,8 @@ struct Translation {
     dialect: Dialect,
     text: String,
     arguments: Vec<Argument>,
-    /// A stack with the SQL that will close each open parenthesis.
+    /// For each open parenthesis, the SQL that will replace its `)`. For example, PostgreSQL's
+    /// `= any(array(` needs `))`.
     closers: Vec<&'static str>,
 }
 

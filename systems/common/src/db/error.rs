@@ -11,8 +11,8 @@ use crate::{Problem, problem};
 
 type Cause = Arc<dyn std::error::Error + Send + Sync>;
 
-/// The error of a statement or a transaction. Cloning is cheap, so a cache can give it to all
-/// waiters of a load.
+/// The error of a statement or a transaction. Cloning is cheap, so a cache can pass one error to
+/// all callers that are waiting for the same query.
 #[derive(Clone, Debug, Error)]
 #[non_exhaustive]
 pub enum DbError {
@@ -96,7 +96,7 @@ impl DbError {
         }
     }
 
-    /// Counts the error in the metrics.
+    /// Counts the error in the metrics, unless it is `Duplicate` or `NoRow`.
     pub(super) fn counted(self) -> Self {
         metrics::count_error(match self {
             Self::Unavailable(_) => "unavailable",

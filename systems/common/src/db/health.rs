@@ -40,7 +40,8 @@ pub(super) fn all() -> Vec<Arc<Health>> {
 pub(super) struct Health {
     is_up: AtomicBool,
     nodes: AtomicU64,
-    /// Whether a conflicting node has taken over the database while this node was unreachable.
+    /// Whether another node has locked the database while this node was disconnected. This can only
+    /// happen if at least one of the two nodes runs without `--redis`.
     is_displaced: AtomicBool,
 }
 
@@ -77,7 +78,7 @@ impl Health {
         self.is_displaced.load(Ordering::Relaxed)
     }
 
-    /// Sets whether a conflicting node has taken over the database from this node, and returns the
+    /// Records whether another node has locked this node out of the database, and returns the
     /// previous value.
     pub(super) fn set_displaced(&self, is_displaced: bool) -> bool {
         self.is_displaced.swap(is_displaced, Ordering::Relaxed)

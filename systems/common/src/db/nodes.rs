@@ -67,8 +67,8 @@ async fn keep(claim: Claim, pool: Arc<Pool>, health: Arc<Health>, has_redis: boo
         }
         drop(claim.take());
 
-        // After an error, we do not know whether another node has the lock, so leave `is_displaced`
-        // as it is, and try again.
+        // After an error, we do not know whether another node has the lock. So do not call
+        // `set_displaced`, and try again in the next iteration.
         if let Ok(new) = try_claim(&pool, has_redis).await {
             claim = new;
             let was_displaced = health.set_displaced(claim.is_none());

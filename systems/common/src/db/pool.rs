@@ -87,8 +87,8 @@ impl Pool {
         }
     }
 
-    /// Closes the connections that have been idle for longer than `MAX_IDLE`. One always stays
-    /// open, because the server may refuse to open another.
+    /// Closes the connections that have been idle for longer than `MAX_IDLE`. Keeps the last idle
+    /// connection open, because the server may refuse to open another.
     pub(super) fn shrink(&self) {
         let mut idle = self.idle.lock();
         while idle.len() > 1 && idle[0].idle_for() > MAX_IDLE {

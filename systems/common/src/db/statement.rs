@@ -92,8 +92,8 @@ impl Sql {
         self.fragments.extend(part.fragments);
     }
 
-    /// Joins two writes, so that they take one round trip. SQLite runs them as two statements, and
-    /// needs a transaction.
+    /// Joins two writes, so that they take one round trip. PostgreSQL runs them as one statement.
+    /// SQLite runs them as two, so the caller must use a transaction to make them atomic.
     pub(super) fn both(first: Self, second: Self) -> Self {
         let mut both = Self::per_dialect("", "with first_write as (");
         both.push(first);

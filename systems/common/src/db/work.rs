@@ -2,7 +2,8 @@
 //!
 //! The work runs in its own task, which holds the connection and the bulkhead permit. So even if
 //! the caller drops its future, the running statement finishes and the transaction is rolled back.
-//! The time for both counts against the client's share of the database.
+//! The time that the statement and the rollback take counts against the client's share of the
+//! database.
 
 use std::time::{Duration, Instant};
 

@@ -117,8 +117,8 @@ impl Writer {
     }
 
     /// Waits until the batch is committed. If `is_due` is set, commits the batch without delay.
-    /// Otherwise, gives a later write `MAX_COMMIT_DELAY` to commit the batch, and then commits it
-    /// here.
+    /// Otherwise, waits up to `MAX_COMMIT_DELAY` for a later write to commit the batch, and commits
+    /// it only if none does.
     async fn wait_for(
         &self,
         mut commit: oneshot::Receiver<Result<(), DbError>>,

@@ -15,8 +15,8 @@ const CHUNK: usize = 1000;
 /// Dead letters expire after this many milliseconds.
 const RETENTION: i64 = 30 * 24 * 3600 * 1000;
 
-/// A job that has failed permanently. It does not count as waiting, and is deleted after 30 days,
-/// unless it is among the newest 1,000.
+/// A job that has failed permanently. It does not count as a waiting job, and is deleted after 30
+/// days, unless it is among the newest 1,000 dead letters.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct DeadLetter {
     /// The id of the job.

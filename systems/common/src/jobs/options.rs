@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use voussoir::breaker::Backoff;
 
-/// The options of a queue's workers, such as `QueueOptions { workers: 1, ..QueueOptions::default()
-/// }`.
+/// The options of a queue's workers.
+///
+/// For example: `QueueOptions { workers: 1, ..QueueOptions::default() }`.
 #[derive(Clone, Debug)]
 pub struct QueueOptions {
     /// The queue to take jobs from, if it is not [`Job::QUEUE`](super::Job::QUEUE). See

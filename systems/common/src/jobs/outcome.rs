@@ -120,7 +120,8 @@ pub(super) async fn store<J: Job>(db: &Db, outcomes: &[(Attempt, Outcome)]) -> R
     tx.commit().await
 }
 
-/// Makes a job a dead letter if its lease is still valid, without enqueuing its `on_give_up` job.
+/// Marks a job as permanently failed (a dead letter), without enqueuing its `on_give_up` job. Does
+/// nothing if `attempt` no longer holds the job's lease.
 pub(super) async fn bury(db: &Db, attempt: &Attempt, reason: &str) -> Result<(), DbError> {
     let update = sql!(
         "update jobs

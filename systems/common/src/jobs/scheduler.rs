@@ -23,11 +23,12 @@ use crate::time::millis;
 
 const FIRST_TURN: i64 = -(1 << 62);
 
-/// The number of jobs that get their turns in one statement.
+/// The maximum number of jobs to which one SQL statement assigns a turn (a position in the fair
+/// queue).
 const TURNS_PER_STATEMENT: u64 = 2000;
 
-/// How often turns are assigned while workers are leasing jobs. Until a new job has its turn, it
-/// sorts behind the whole backlog.
+/// How often new jobs are assigned a turn (a position in the fair queue) while there is a backlog.
+/// Until a job has its turn, it sorts behind the whole backlog.
 const TURNS_INTERVAL: Duration = Duration::from_millis(100);
 
 pub(super) struct Scheduler<'a> {
@@ -37,7 +38,8 @@ pub(super) struct Scheduler<'a> {
     /// Whether the last call to `lease` may have left due jobs in the queue.
     has_backlog: bool,
     next_turns: Instant,
-    /// The highest turn that this worker has leased, if it has not been stored in `job_queues` yet.
+    /// The highest turn (position in the fair queue) among the jobs that this worker has leased. It
+    /// is reset to `None` once it is stored in the `job_queues` table.
     reached: Option<i64>,
     /// When leasing last failed.
     failed_at: Option<Instant>,
@@ -82,7 +84,8 @@ impl<'a> Scheduler<'a> {
             self.next_turns = Instant::now() + TURNS_INTERVAL;
         }
 
-        // Assume a backlog until the statement succeeds, because jobs can pile up while it fails.
+        // Assume a backlog until leasing succeeds, because jobs can pile up while the database is
+        // failing.
         self.has_backlog = true;
         let token = (random() | 1).cast_signed();
         let mut jobs: Vec<JobRow> = match self.options.max_per_owner {
@@ -228,8 +231,8 @@ impl<'a> Scheduler<'a> {
     }
 }
 
-/// Extends leases, and returns the ids and tokens of those that are still valid. Skips jobs that
-/// are being finished.
+/// Extends the leases of `attempts`, and returns the job id and lease token of each lease that was
+/// extended. Skips a job whose row is locked, for example because the job is being finished.
 pub(super) async fn renew(
     db: &Db,
     attempts: &[Attempt],

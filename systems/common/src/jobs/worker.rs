@@ -252,8 +252,8 @@ impl<J: Job> Worker<J> {
         }
     }
 
-    /// Retries a write until it succeeds or fails permanently. Giving up earlier would make
-    /// finished jobs run again.
+    /// Retries a database write until it succeeds or fails permanently. If we gave up earlier, the
+    /// outcomes of finished jobs would not be stored, and those jobs would run again.
     async fn retry<F>(&self, write: impl Fn() -> F) -> Result<(), DbError>
     where
         F: Future<Output = Result<(), DbError>>,

@@ -61,7 +61,8 @@ pub(super) struct Calls {
 impl Calls {
     pub(super) fn new(system: &'static str, timeout: Duration) -> Result<Self, ConfigError> {
         // Count consecutive failures, because a quiet node makes too few calls for the breaker's
-        // default rule. Probes are cheap, so stay open for only a second.
+        // default rule. Keep the breaker open for only a second, because probing the storage is
+        // cheap.
         let breaker =
             CircuitBreaker::builder().consecutive_failures(5).open_for(Duration::from_secs(1));
         let policy = Policy::builder().timeout(timeout).breaker(breaker).build()?;

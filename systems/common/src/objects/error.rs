@@ -1,4 +1,4 @@
-//! The error of all operations on objects.
+//! The error type of the object storage.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -60,8 +60,8 @@ impl Mark {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Owner {
     epoch: String,
-    /// Where the database is stored. This distinguishes the original from a copy that was not made
-    /// as a backup, and thus has the same `epoch`.
+    /// Where the database is stored. A copy that was not made as a backup has the same `epoch` as
+    /// the original, so only this field tells the two apart.
     place: String,
 }
 
@@ -118,8 +118,8 @@ impl Objects {
 
         let is_unmarked = self.read_mark().await?.is_none();
         if is_unmarked {
-            // If the check fails, read the mark again. Another node may have just marked the
-            // location, which makes the check fail, but is not an error.
+            // If the check fails, read the mark again. Another node may have marked the location in
+            // the meantime. That makes the check fail, but we can go on with that node's mark.
             if let Err(objection) = self.check_unmarked(db, take_over).await
                 && self.read_mark().await?.is_none()
             {

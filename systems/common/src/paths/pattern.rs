@@ -251,8 +251,9 @@ impl fmt::Display for PathPattern {
 }
 
 // The "expected" part of the error message for each kind of mistake. Patterns also select the paths
-// that need credentials, so these messages must not lead the author to a pattern that matches less
-// than intended, such as `/admin` for `/admin/`, or `/admin%2A` for `/admin*`.
+// that need credentials, so a message must not suggest a fix that protects fewer paths than
+// intended. For example, someone who wrote `/admin/` or `/admin*` probably wants `/admin/*`, and
+// not `/admin` or `/admin%2A`.
 const NOT_A_ROOT: &str = "a path such as /users/{id} or /admin/*";
 const EMPTY: &str = "no double slash";
 const LAST_SLASH: &str = "/* at the end to include all paths below, or no slash to leave them out";
@@ -268,7 +269,8 @@ impl FromStr for PathPattern {
 
     /// # Errors
     ///
-    /// Returns the column of the error and what is expected there.
+    /// Returns an error if the pattern is invalid. The error names the column, and what was
+    /// expected there.
     fn from_str(text: &str) -> Result<Self, ConfigError> {
         let error = |byte: usize, expected: &'static str| {
             let column = text[..byte].chars().count() + 1;

@@ -111,8 +111,8 @@ impl<S: Clone + Send + Sync + 'static> Route<S> {
         self.layer(layer)
     }
 
-    /// Opts out of the rate limit and the bulkheads. The bounds on sizes and the deadline still
-    /// apply. The handler gets the body as a stream.
+    /// Exempts the route from the rate limit and the bulkheads. The size limits and the timeout
+    /// still apply. The handler gets the body as a stream.
     pub fn unlimited(self) -> Self {
         self.kind(Kind::Unlimited)
     }
@@ -128,9 +128,9 @@ impl<S: Clone + Send + Sync + 'static> Route<S> {
     }
 
     /// Marks the route as one that users need to recover their account. Requests with verified
-    /// credentials or a device cookie then get a separate rate limit and concurrency limit.
-    /// Anonymous clients on the same network cannot use these up, and neither can a thief on
-    /// another network.
+    /// credentials, or with the cookie of a browser that has signed in before, then get a separate
+    /// rate limit and concurrency limit. Anonymous clients on the same network cannot use up these
+    /// limits, and neither can someone with stolen credentials on another network.
     #[cfg(feature = "accounts")]
     pub(crate) fn recovery(mut self) -> Self {
         self.limits.is_recovery = true;

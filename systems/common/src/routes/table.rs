@@ -6,7 +6,7 @@ use std::time::Duration;
 use http::Method;
 use serde_json::{Value, json};
 
-/// The path under which a fallback is listed.
+/// The path under which the table lists a fallback, which handles the requests that match no route.
 pub(super) const FALLBACK: &str = "*";
 
 /// The kind of a route, which determines which of the server's limits apply to its requests.
@@ -39,6 +39,7 @@ pub(crate) struct RouteLimits {
     pub(crate) max_body: u64,
     pub(crate) timeout: Duration,
     /// Whether users need this route to recover their account, or to sign in during an attack.
+    /// Clients with verified credentials get a separate rate limit for such routes.
     pub(crate) is_recovery: bool,
     /// Whether the route has its own middleware to limit concurrent handlers, which replaces the
     /// server's bulkhead.

@@ -25,9 +25,9 @@ use crate::{Metrics, Problem, disk, trace};
 /// can produce them.
 const REJECTION_DELAY: Duration = Duration::from_millis(250);
 
-/// The size in bytes above which a buffered response keeps its "running" permit until it has been
-/// sent. By default, a client that never reads can thus hold at most 8 large responses in memory,
-/// plus 24 MiB of smaller ones.
+/// The size in bytes above which a buffered response still counts as a running request until it has
+/// been sent. This bounds the memory for a client that never reads its responses. With the default
+/// limits, that is 8 large responses, plus 24 MiB of smaller ones.
 const LARGE_RESPONSE: u64 = 1 << 20;
 
 pub(super) struct Admission {
@@ -171,8 +171,8 @@ async fn handle(
     let handler = info.client().clone().scope(deadline.run(handler));
     let response = trace::within(traceparent, handler).await?;
 
-    // If the server has cut off the body, respond with that error, whatever the handler has
-    // returned. The client must learn that its body was truncated.
+    // If the server has stopped reading the request's body because of an error, respond with that
+    // error, whatever the handler has returned. The client must learn that its body was truncated.
     deadline.body_error().map_or(Ok(response), Err)
 }
 

@@ -24,7 +24,7 @@ use crate::routes::RouteLimits;
 const MAX_PAUSE: Duration = Duration::from_secs(30);
 
 /// The minimum average transfer rate, in bytes per second. Such a low rate is safe, because a slow
-/// upload only occupies one of its own client's permits.
+/// upload counts against its own client's limit on concurrent requests.
 const MIN_SPEED: f64 = 1024.0;
 
 /// The deadline of a request, which is extended while the request's body is arriving. Clones share
@@ -116,8 +116,8 @@ pub(super) async fn buffered(
     let start = deadline.start();
     let began = Instant::now();
 
-    // Copy the chunks into one buffer, because each small chunk would keep a whole read buffer
-    // alive.
+    // Copy the chunks into one buffer instead of keeping them. A chunk shares the memory of the
+    // connection's read buffer, so even a small chunk would keep that whole buffer allocated.
     let mut content = Vec::new();
     let mut chunks = bounded(body, route, deadline).into_data_stream();
     while let Some(chunk) = chunks.next().await {

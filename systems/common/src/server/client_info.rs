@@ -42,8 +42,8 @@ const CREDENTIALS: [HeaderName; 3] = [AUTHORIZATION, COOKIE, HeaderName::from_st
 /// against the account's rate limit.
 const FRESH_FOR: Duration = Duration::from_secs(10);
 
-/// How long verified credentials are remembered. During that time, requests with these credentials
-/// do not count against the share of anonymous clients on the same network.
+/// How long verified credentials are remembered. Even after `FRESH_FOR` has passed, requests with
+/// remembered credentials do not share a rate limit with the anonymous clients on their network.
 const REMEMBERED_FOR: Duration = Duration::from_secs(7 * 24 * 3600);
 
 /// A function that returns the account to which the requesting browser has signed in before, if
@@ -92,7 +92,8 @@ impl ClientInfo {
         self.0.address
     }
 
-    /// Returns the IPv4 address or the IPv6 prefix, as a key for other limits.
+    /// Returns the client's IPv4 address or IPv6 prefix, for use as the key of a system's own rate
+    /// limits.
     pub fn network(&self) -> &str {
         &self.0.network
     }
@@ -185,7 +186,8 @@ impl Clients {
             verified: verified.expect("the options are valid"),
             known_browser,
             hasher: RandomState::new(),
-            // Warn at most once every ten minutes, because any client can send `X-Forwarded-For`.
+            // Log the warning about an unknown proxy at most once every ten minutes, because any
+            // client can trigger it by sending `X-Forwarded-For`.
             warnings: RateLimiter::new(TokenBucket::per_hour(6).burst(1)),
         }
     }

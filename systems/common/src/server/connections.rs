@@ -40,9 +40,11 @@ impl Protocol {
 
 /// A fair bulkhead for connections. Listeners that use clones of it share one limit.
 ///
-/// It raises the process's open file limit, which is often only 1,024, and allows connections to
-/// use at most half of the raised limit. Clients therefore cannot keep the system from opening its
-/// own files. A trusted proxy represents many clients, so such a proxy can use all connections.
+/// Creating the bulkhead raises the process's open file limit, which is often only 1,024.
+/// Connections may use at most half of the raised limit, so clients cannot keep the process from
+/// opening its own files.
+///
+/// A trusted proxy represents many clients, so it is exempt from the limit per client network.
 #[derive(Clone)]
 #[allow(missing_debug_implementations)]
 pub struct Connections {
@@ -52,8 +54,8 @@ pub struct Connections {
 }
 
 impl Connections {
-    /// Creates a bulkhead that allows each network `--client-connections` connections, but at most
-    /// a quarter of the total.
+    /// Creates a bulkhead that allows each client network up to `--client-connections` connections,
+    /// but no more than a quarter of the overall connection limit.
     pub fn new(options: &ServerOptions) -> Self {
         let limit = max_connections();
         let share = options.client_connections.min(limit.div_ceil(4));

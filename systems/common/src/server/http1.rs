@@ -75,7 +75,8 @@ impl Http1 {
             .max_header_size(head::MAX_HEAD)
             .max_buf_size(MAX_BUFFER)
             // Force vectored writes. Otherwise, hyper may copy a response into its own buffer and
-            // drop the body, which would release the permit before the response is sent.
+            // drop the body early. The body holds the request's permit, which must not be released
+            // before the response is sent.
             .writev(true)
             .serve_connection(TokioIo::new(stream), service)
             .with_upgrades();

@@ -35,8 +35,9 @@ pub struct ServerOptions {
     /// Rate limit for each service account, which acts for many users
     #[arg(long, value_name = "LIMIT", env, default_value = SERVICE_RATE)]
     pub service_rate: Limit,
-    /// Maximum number of one client's requests that run concurrently. A client can keep four times
-    /// as many requests open, and separately, four times as many uploads and downloads
+    /// Maximum number of one client's requests whose handlers run concurrently. Four times as many
+    /// requests can be open (waiting or running). Uploads and downloads have a separate limit,
+    /// which is also four times this number
     #[arg(long, value_name = "NUMBER", env, default_value_t = CLIENT_REQUESTS)]
     #[arg(value_parser = value_parser!(u16).range(1..))]
     pub client_requests: u16,

@@ -68,8 +68,8 @@ impl Shares {
             // requests than running ones.
             open: queued(4 * running, 128),
             transfers: queued(4 * running, 128),
-            // The node is full when 32 clients use their whole share. Any further handlers would
-            // only wait for the database.
+            // Make room for 32 clients that each run as many handlers as they may. More handlers
+            // than that would only wait for the database.
             running: queued(running, 32),
             streams: streams.max_per_key(options.client_streams).build(),
             // Allow four requests per client, because a few health probes and scrapers may share an
@@ -88,8 +88,9 @@ impl Shares {
         }
 
         let rate = if info.is_service() { &self.services } else { &self.clients };
-        // Count monitoring routes under a separate key. Otherwise, a flood through an untrusted
-        // proxy would use up that proxy's limit, and make its health checks fail.
+        // Count monitoring routes under a separate key. All requests through an untrusted proxy
+        // count as the proxy's own, so a flood of them would otherwise make the proxy's health
+        // checks fail.
         let key = (info.client().as_str(), route.kind == Kind::Monitoring);
         // Cap the cost at the limit's capacity. Otherwise, a low limit would make expensive routes
         // unusable.
@@ -116,7 +117,8 @@ impl Shares {
         }
     }
 
-    /// Returns the permit that a request holds while its handler runs.
+    /// Returns the permit that a request holds while its handler runs. Returns `None` if the
+    /// request needs no permit, for example because its route has its own bulkhead.
     pub(super) async fn run(
         &self,
         info: &ClientInfo,

@@ -79,7 +79,7 @@ fn cookies(response: &Response) -> [String; 2] {
 }
 
 #[tokio::test]
-async fn a_session_cookie_rejects_cross_origin_writes_and_ends_at_sign_out() {
+async fn a_session_cookie_is_refused_for_cross_origin_writes_and_after_sign_out() {
     let system = System::start().await;
     let sign_in = system.request(Method::POST, "/account/session");
     let response = sign_in.body(r#"{"name": "bob", "password": "secret"}"#).send().await.unwrap();
@@ -344,7 +344,7 @@ async fn a_long_poll_gets_401_if_its_token_is_revoked_while_it_waits() {
 }
 
 #[tokio::test]
-async fn sockets_and_uploads_end_after_a_revocation() {
+async fn sockets_and_uploads_end_when_their_credentials_are_revoked() {
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
     if !is_long() {
@@ -427,9 +427,10 @@ async fn password_guessing_cannot_lock_out_a_known_browser_or_network() {
     let system = System::start().await;
     let [_, device] = cookies(&system.sign_in("192.0.2.1", "", "secret").await);
 
-    // The account allows 100 guesses, and each is counted before its password is hashed. So 100 of
-    // the 104 concurrent guessers use up that limit while they wait for hashing. The other four
-    // take each token that the limiter regains.
+    // The account's rate limit allows 100 password guesses, and counts each guess before hashing
+    // the password. Of the 104 concurrent guessers, 100 use up that limit and then wait for the
+    // hashing. The other four keep the limit used up, by taking each token as soon as it becomes
+    // available.
     let is_locked = tokio::sync::Notify::new();
     let guess = async |number: u32| {
         let address = IpAddr::from((0x0a00_0000 + number).to_be_bytes());
@@ -441,9 +442,10 @@ async fn password_guessing_cannot_lock_out_a_known_browser_or_network() {
     let attack = stream::iter(0..).for_each_concurrent(104, guess);
 
     let owner = async {
-        // Once the account is locked for strangers, also use up the 10 guesses that 203.0.113.1 has
-        // for this account. A browser with a device cookie must still be able to sign in from
-        // there, and so must a client on 192.0.2.1, where the owner has signed in before.
+        // Wait until the attack has used up the account's limit on guesses. Then also use up the 10
+        // guesses that 203.0.113.1 has for this account. The owner must still be able to sign in,
+        // both from 203.0.113.1 with a device cookie, and without a cookie from 192.0.2.1, where
+        // the owner has signed in before.
         is_locked.notified().await;
         let wrong = (0..12).map(|number| format!("wrong {number}"));
         join_all(wrong.map(async |wrong| system.sign_in("203.0.113.1", "", &wrong).await)).await;
@@ -483,7 +485,7 @@ async fn verified_tokens_of_an_account_share_one_rate_limit_and_services_get_a_h
 }
 
 #[tokio::test]
-async fn a_thief_cannot_block_revocation_by_exhausting_the_rate_limit() {
+async fn a_token_thief_cannot_block_revocation_by_exhausting_the_rate_limit() {
     const OWNER: &str = "192.0.2.1";
     const THIEF: &str = "192.0.2.2";
 

@@ -74,7 +74,7 @@ async fn a_backup_includes_objects_stored_inside_or_outside_the_data_directory()
 }
 
 #[tokio::test]
-async fn a_restored_backup_has_the_same_id_and_a_new_epoch() {
+async fn a_database_restored_from_a_backup_keeps_its_id_but_gets_a_new_epoch() {
     let system = System::new(|_, _| None).await;
     system.back_up().await.unwrap();
 

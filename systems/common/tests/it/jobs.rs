@@ -254,7 +254,7 @@ async fn max_per_owner_limits_running_jobs_across_all_nodes() {
 }
 
 #[tokio::test]
-async fn dead_letters_are_paged_retried_and_deleted_and_do_not_count_as_waiting() {
+async fn dead_letters_can_be_listed_retried_and_deleted_and_do_not_count_as_pending_jobs() {
     let data = Data::new();
     let db = open(&data).await;
     enqueue(&db, (0..1150).map(|n| number(n).queue(if n < 1100 { "sms" } else { "mail" }))).await;

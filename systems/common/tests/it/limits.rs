@@ -177,7 +177,7 @@ async fn clients_in_one_network_share_a_rate_limit_unless_their_credentials_are_
 }
 
 #[tokio::test]
-async fn a_handler_keeps_its_permit_after_the_client_disconnects() {
+async fn a_running_handler_counts_against_the_concurrency_limit_after_its_client_disconnects() {
     let started = Arc::new(AtomicUsize::new(0));
     let finish = CancellationToken::new();
     let work = {
@@ -230,7 +230,8 @@ async fn a_client_that_never_reads_holds_at_most_eight_large_responses() {
 
     let sockets: Vec<_> =
         stream::iter(0..50).then(|_| site.send(EVE, "GET /large", "\r\n")).collect().await;
-    // Eight responses are produced and stay unread. The other 42 requests wait for their permits.
+    // Eve does not read her responses, so the first eight keep all the permits that one client can
+    // have. Her other 42 requests wait for a permit.
     site.until_in_flight(42).await;
 
     assert_eq!(status(site.request(EVE, "GET /impatient")).await, 503);

@@ -41,7 +41,7 @@ async fn metrics_count_responses_per_route_and_track_the_slo() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn stop_waits_for_running_requests_and_then_runs_the_at_stop_tasks() {
+async fn stopping_a_server_finishes_running_requests_and_runs_tasks_added_with_at_stop() {
     static HAS_BEGUN: AtomicBool = AtomicBool::new(false);
 
     let slow = get(async || {

@@ -120,7 +120,7 @@ async fn delete_all_and_delete_unfinished_remove_half_written_files() {
 }
 
 #[tokio::test]
-async fn responses_contain_the_requested_range() {
+async fn an_http_range_request_gets_the_requested_bytes_of_an_object() {
     let data = Data::local().with_objects();
     let objects = open(&data).await;
     objects.put("a", "0123456789".into()).await.unwrap();

@@ -1,4 +1,5 @@
-//! Which paths a pattern matches, and how servers read a path.
+//! Tests which paths a pattern matches, and the different ways in which servers may interpret a
+//! path.
 
 use std::collections::BTreeSet;
 
@@ -69,7 +70,7 @@ fn pattern_errors_name_the_column_and_what_is_expected() {
 }
 
 #[test]
-fn readings_include_the_path_without_invisible_characters_around_segments() {
+fn one_interpretation_of_a_path_trims_invisible_characters_from_segments() {
     let invisible = ('\0'..=char::MAX).filter(|char| char.is_whitespace() || char.is_control());
     for char in invisible.chain(['\u{FEFF}', '\u{FFFD}']) {
         for path in [format!("/a{char}/b"), format!("/a/{char}b"), format!("/a/b{char}")] {

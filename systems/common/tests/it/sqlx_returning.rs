@@ -24,8 +24,9 @@ async fn blocks(reserve: impl AsyncFn(&SqlitePool) -> Option<i64>) -> [Option<i6
     backup.execute("SELECT * FROM counters").await.unwrap();
     let first = reserve(&writer).await;
 
-    // The row can arrive before SQLite tries to commit. Run another statement on the pool's only
-    // connection, to make sure that the commit has been attempted before the reader ends.
+    // `reserve` can get its `RETURNING` row before SQLite tries to commit. Run another statement on
+    // the writer's only connection, to make sure that the commit has been attempted before the
+    // reader's transaction ends.
     writer.execute("SELECT 1").await.unwrap();
     backup.rollback().await.unwrap();
 

@@ -37,8 +37,8 @@ impl Access {
         route.layer(map_request_with_state((Arc::clone(&self.0), scope), authenticate))
     }
 
-    /// Wraps a route so that it requires a user and `scope`, and counts as one change against the
-    /// user's rate limit.
+    /// Wraps a route so that it requires a signed-in user and `scope`. Each request counts once
+    /// against the user's rate limit for changes.
     pub(super) fn write(&self, scope: &'static str, route: Route<Arc<App>>) -> Route<Arc<App>> {
         self.write_n(scope, 1, route)
     }

@@ -113,7 +113,8 @@ impl Rows<'_> {
             "replies_count": post.replies,
             "favourited": has(Reaction::Like),
             "reblogged": has(Reaction::Boost),
-            // An extra field for our own page, which other clients ignore.
+            // An extra field that tells our own web page whether the post is delivered by fan-out
+            // on read. Other clients ignore the field.
             "pulled": post.delivery == Delivery::Pulled,
             // Constants for features that we do not support.
             "visibility": "public", "muted": false, "bookmarked": false,

@@ -108,7 +108,7 @@ async fn read_other(mut field: Field<'_>, params: &mut Params) -> Result<()> {
 }
 
 /// Stores an uploaded file, and detects its media type from its first bytes. We ignore the declared
-/// type, because `toot` sends none, and an attacker would send a false one.
+/// type, because the Mastodon client `toot` sends none, and an attacker would send a false one.
 async fn store(app: &App, owner: UserId, mut file: Field<'_>) -> Result<Media> {
     let start = file.read(12).await?;
     let known = TYPES.iter().find(|(_, at, mark)| start.get(*at..at + mark.len()) == Some(mark));

@@ -85,7 +85,7 @@ impl Field<'_> {
         self.field.name().unwrap_or_default()
     }
 
-    /// Reads at least `length` bytes, or the rest if it is shorter.
+    /// Reads at least `length` bytes of this field, or the rest of the field if fewer bytes remain.
     pub(super) async fn read(&mut self, length: usize) -> Result<Vec<u8>> {
         let mut bytes = Vec::new();
         while bytes.len() < length

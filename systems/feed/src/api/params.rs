@@ -141,9 +141,9 @@ impl Params {
         self.all(name).map(|text| parse_number(name, text)).collect()
     }
 
-    /// Fails if the request has a non-empty value for one of these parameters, which belong to
-    /// features that we do not support. Ignoring them would do something that the user did not
-    /// intend.
+    /// Fails if the request has a non-empty value for one of `names`. Use this for the parameters
+    /// of unsupported features, because ignoring those parameters would do something that the user
+    /// did not intend.
     pub(super) fn reject(&self, names: &[&'static str]) -> Result<()> {
         match names.iter().find(|name| self.get(name).is_some()) {
             Some(name) => Err(unsupported(name)),

@@ -77,7 +77,8 @@ async fn of_everybody(
     hashtag: Option<String>,
     paging: &Paging,
 ) -> Result<Response> {
-    // We do not federate, so there are no remote posts.
+    // In Mastodon's API, `remote` asks for only the posts from other servers. This server does not
+    // federate, so it has none.
     if paging.params.flag("remote") {
         return Ok(nothing());
     }

@@ -10,8 +10,8 @@ use crate::user::UserId;
 /// Stores the notification for each of `recipients`, except for the user who caused it.
 ///
 /// A recipient gets at most one notification for each sender, kind, and post, so nobody can pester
-/// them by liking or following repeatedly. A missing post is stored as 0, because the unique index
-/// would not treat two nulls as duplicates.
+/// them by liking or following repeatedly. If the notification is not about a post, `post` is
+/// stored as 0, because the unique index would not treat two nulls as duplicates.
 pub(crate) async fn insert(
     tx: &mut Tx,
     notification: &Notification,

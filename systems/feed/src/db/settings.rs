@@ -18,13 +18,14 @@ pub(crate) async fn set_pull_from(db: &Db, followers: u32) -> Result<()> {
     db.execute(sql!("update settings set pull_from = :followers", followers)).await.map(drop)
 }
 
-/// Returns the id up to which posts are trimmed from timelines.
+/// Returns the horizon. Posts with ids up to the horizon are old enough to be removed from
+/// timelines.
 pub(crate) async fn horizon(db: &Db) -> Result<Cursor> {
     db.one(sql!("select horizon from settings")).await
 }
 
-/// Moves the horizon, up to which posts are trimmed from timelines, forward to the last post before
-/// `time`. Returns whether the horizon has moved.
+/// Moves the horizon forward to the last post before `time`, and returns whether it has moved.
+/// Posts up to the horizon are old enough to be removed from timelines.
 pub(crate) async fn move_horizon(tx: &mut Tx, time: i64) -> Result<bool> {
     let update = sql!(
         "with newest as (select id from posts where created < :time

@@ -200,7 +200,7 @@ pub(crate) async fn remove_author(tx: &mut Tx, reader: UserId, author: UserId) -
     tx.execute(sql!(old, reader)).await.map(drop)
 }
 
-/// Remembers that a deleted post may still be in timelines.
+/// Records that a deleted post still has to be removed from timelines (retracted).
 pub(crate) async fn begin_retraction(tx: &mut Tx, post: PostId, author: UserId) -> Result<()> {
     let insert = "insert into retractions(author, post) values (:author, :post)";
     tx.execute(sql!(insert, author, post)).await.map(drop)
@@ -213,8 +213,8 @@ pub(crate) async fn end_retraction(tx: &mut Tx, post: PostId, author: UserId) ->
 
 /// Locks all timelines against writes (but not reads), and returns the next batch of `size` users.
 pub(crate) async fn lock_next(tx: &mut Tx, after: UserId, size: i64) -> Result<Batch> {
-    // Lock the whole table, because the posts in a batch of timelines have too many authors to lock
-    // each author's row.
+    // Other timeline writes lock the row of the post's author. A batch of timelines has too many
+    // authors for that, so lock the whole table.
     tx.execute(Sql::per_dialect("select 1", "lock table timelines in exclusive mode")).await?;
 
     let last = "select id from users where id > :after order by id limit 1 offset :size - 1";

@@ -133,7 +133,7 @@ async fn html_in_a_post_is_escaped() {
 }
 
 #[tokio::test]
-async fn huge_posts_keep_responses_bounded_and_leave_no_gaps_in_paging() {
+async fn responses_with_huge_posts_are_limited_in_size_and_paging_skips_no_post() {
     let site = Site::start(EMPTY).await;
     let ada = site.user("ada").await;
     let root = ada.post("root").await;
@@ -191,7 +191,7 @@ async fn the_members_only_option_rejects_anonymous_readers() {
 }
 
 #[tokio::test]
-async fn one_author_cannot_fill_the_timelines() {
+async fn at_most_1000_posts_of_one_author_are_copied_into_a_followers_timeline() {
     let site = Site::start(EMPTY).await;
     let ada = site.user("ada").await;
     let bot = site.user("bot").await;

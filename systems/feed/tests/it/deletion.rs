@@ -68,7 +68,7 @@ async fn a_deleted_post_is_gone_on_all_nodes_immediately_even_while_redis_is_fro
 /// `until` times out before the caches' TTL expires, so this test cannot pass just because the
 /// stale entries have expired.
 #[tokio::test(flavor = "multi_thread")]
-async fn other_nodes_learn_of_new_counts_even_while_redis_is_frozen() {
+async fn other_nodes_see_new_like_and_post_counts_even_while_redis_is_frozen() {
     let Some((site, is_frozen)) = two_nodes().await else { return };
     let token = site.user("ada").await.token;
     let here = User::new(&site.nodes[..1], token.clone()).await;

@@ -66,7 +66,7 @@ async fn each_scope_grants_access_only_to_its_own_routes() {
 }
 
 #[tokio::test]
-async fn a_token_needs_the_password_and_has_only_its_scope() {
+async fn the_password_grant_checks_the_password_and_limits_the_token_to_the_requested_scope() {
     let site = Site::start(EMPTY).await;
     site.accounts.add("ada", Role::Operator, Some("right")).await.unwrap();
     let app = register(&site).await;

@@ -93,8 +93,9 @@ async fn feeds_match_the_model_after_random_changes_and_after_a_rebuild() {
         }
     };
 
-    // Users have about three followers, so with a `pull_from` threshold of 3 or 4, their posts
-    // often switch between being pushed and being pulled.
+    // An author's posts are pushed to timelines until the author has `pull_from` followers, and are
+    // pulled by readers from then on. Users have about three followers, so a threshold of 3 or 4
+    // makes them switch often.
     for threshold in [3, 0, 4, 100] {
         users[0].set(json!({ "pull_from": threshold })).await;
         let actors = users.iter().map(|me| (me, random.fork())).map(async |(me, mut random)| {

@@ -36,7 +36,8 @@ const HONORED: [(&str, &str); 14] = [
     ),
 ];
 
-/// Pairs of a request and a list of parameters, each of which must get a 422 error that names it.
+/// Pairs of a request and a list of parameters. Adding any one of the parameters to the request
+/// must cause a 422 error that names the parameter.
 const REJECTED: [(&str, &str); 4] = [
     (
         "POST statuses?status=x",

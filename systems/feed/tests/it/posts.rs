@@ -41,7 +41,7 @@ async fn reactions_count_once_and_can_be_taken_back() {
 }
 
 #[tokio::test]
-async fn threads_are_sorted_depth_first_and_mentions_notify() {
+async fn threads_are_sorted_depth_first_and_mentioned_users_are_notified() {
     let site = Site::start(EMPTY).await;
     let ada = site.user("ada").await;
     let bob = site.user("bob").await;
@@ -87,7 +87,7 @@ async fn a_retried_request_posts_once_and_idempotency_keys_are_per_user() {
 }
 
 #[tokio::test]
-async fn a_repeated_reply_succeeds_after_its_parent_was_deleted() {
+async fn retrying_a_reply_with_its_idempotency_key_succeeds_after_the_parent_post_is_deleted() {
     let site = Site::start(EMPTY).await;
     let ada = site.user("ada").await;
     let parent = ada.post("parent").await;

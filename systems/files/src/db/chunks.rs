@@ -49,8 +49,9 @@ pub(crate) async fn exists(tx: &mut TreeTx, hash: &Hash) -> Result<bool> {
 /// Returns the chunks among `hashes` that a new file version can safely use without a new upload.
 ///
 /// After a database backup is restored, a chunk that no version uses may have a row although its
-/// object has been deleted. So unless it is stored inline, such a chunk is usable only if it has
-/// not expired, and was stored or confirmed since the last restore (in the current `epoch`).
+/// object has been deleted. So unless such a chunk is stored inline, it is usable only if it has
+/// not expired, and was inserted or passed to `revive` since the last restore (in the current
+/// `epoch`).
 pub(crate) async fn usable(tx: &mut TreeTx, hashes: &[Hash]) -> Result<Vec<Status>> {
     let select = sql!(
         concat!(
@@ -67,8 +68,8 @@ pub(crate) async fn usable(tx: &mut TreeTx, hashes: &[Hash]) -> Result<Vec<Statu
     tx.all(select).await
 }
 
-/// Marks chunks as needed again, and as confirmed since the database was last restored (in the
-/// current `epoch`). Pass only chunks that [`usable`] has returned.
+/// Marks chunks as needed again, and sets their `epoch` to record that their content still exists
+/// after the last restore of the database. Pass only chunks that [`usable`] has returned.
 pub(crate) async fn revive(tx: &mut TreeTx, hashes: impl Iterator<Item = &Hash>) -> Result<()> {
     let update = sql!(
         "update chunks set is_released = 0, epoch = :epoch

@@ -27,7 +27,7 @@ pub(crate) struct Extent {
     pub(crate) entries: usize,
     pub(crate) longest_path: usize,
     pub(crate) newest: Version,
-    /// The bytes of quota that it would cost to add one version for each entry.
+    /// How many bytes of quota it would take to add one new version of each entry.
     pub(crate) fees: u64,
     /// The total size of the entries' properties, in bytes. It counts toward the quota.
     pub(crate) properties: u64,

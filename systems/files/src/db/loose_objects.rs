@@ -1,6 +1,6 @@
-//! Objects that belong to no chunk, because they are being written or deleted. We add a row before
-//! writing an object, and keep one until an object's deletion is done, so a crash leaves no
-//! orphaned objects.
+//! The `loose_objects` table lists stored objects that belong to no chunk, because they are being
+//! written or deleted. An object gets a row before it is written, and a deleted object keeps its
+//! row until the deletion is done. That way, a crash leaves no orphaned objects.
 
 use common::db::{self, Db, sql};
 
@@ -20,8 +20,8 @@ pub(crate) async fn insert(
     tx.execute(insert).await.map(drop)
 }
 
-/// Removes an object's row, because a chunk now owns the object. Returns false if its deletion has
-/// already begun.
+/// Removes an object from `loose_objects`, because a chunk now owns the object. Returns false if
+/// the object is already marked for deletion.
 pub(crate) async fn adopt(tx: &mut TreeTx, object: &ObjectName) -> Result<bool> {
     let delete =
         sql!("delete from loose_objects where object = :object and delete_after > 0", object);
@@ -35,8 +35,8 @@ pub(crate) async fn condemn(db: &Db, object: &ObjectName) -> Result<bool> {
     Ok(db.execute(update).await? == 1)
 }
 
-/// Marks up to `limit` objects for deletion, and returns them. It picks objects that are due, and
-/// whose names sort after `after`.
+/// Marks up to `limit` objects for deletion, and returns them. Picks only objects whose
+/// `delete_after` time has passed, and whose names sort after `after`.
 pub(crate) async fn condemn_due(
     db: &Db,
     after: &ObjectName,

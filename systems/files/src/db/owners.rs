@@ -20,9 +20,9 @@ pub(crate) struct Counters {
     /// The time by which all of the user's locks will have expired. After that time, writes need
     /// not read the `locks` table.
     pub(crate) locks_until: i64,
-    /// The time by which all of the user's suspended share links will have expired. A suspended
-    /// link resumes if a file returns to its path, and after this time, writes need not check for
-    /// that.
+    /// The time by which all of the user's suspended share links will have expired. Until then,
+    /// writes must check whether a file has returned to a suspended link's path, which resumes the
+    /// link.
     pub(crate) saves_until: i64,
 }
 

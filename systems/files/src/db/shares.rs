@@ -77,9 +77,9 @@ pub(crate) async fn suspend(tx: &mut TreeTx, path: &FilePath, ends: i64) -> Resu
     Ok(tx.execute(update).await? == 1)
 }
 
-/// Resumes each suspended link whose path has a file again, unless its `ends` time has passed. A
-/// link whose `ends` is more than `horizon` from now is not resumed, because it was suspended while
-/// the clock was wrong.
+/// Resumes each suspended link whose path has a file again, unless the link's deadline for resuming
+/// (`ends`) has passed. Also skips links whose deadline is more than `horizon` from now, because
+/// they were suspended while the clock was wrong.
 pub(crate) async fn resume(tx: &mut TreeTx, horizon: Duration) -> Result<()> {
     let update = sql!(
         "update shares set ends = null where owner = :owner and ends - :now between 1 and :horizon

@@ -49,7 +49,7 @@ impl TreeTx {
         Ok(Self { owner, policy, now, counters, locks, tokens, before: counters, tx, turn })
     }
 
-    /// Returns the last version before this transaction.
+    /// Returns the latest version number that the file tree had when this transaction began.
     pub(crate) fn base_version(&self) -> Version {
         self.before.latest
     }
@@ -72,8 +72,8 @@ impl TreeTx {
             owners::update(&mut self.tx, &self.owner, self.counters).await?;
         }
 
-        // Release the permit before committing, so that this owner's next writes can join the same
-        // group commit.
+        // Release the permit (`turn`) before committing, so that this owner's next writes can start
+        // and be committed in the same batch as this one (group commit).
         drop(self.turn);
         self.tx.commit().await
     }

@@ -48,7 +48,7 @@ fn select(owner: &Owner, version: Version) -> db::Sql {
     sql!(text, owner, version)
 }
 
-/// Returns a page of the versions of a subtree, newest first.
+/// Returns a page of a subtree's versions that are older than `version`, newest first.
 pub(crate) async fn before(
     db: &Db,
     owner: &Owner,
@@ -71,7 +71,7 @@ pub(crate) async fn before(
     .await
 }
 
-/// Returns a page of the versions of the whole tree, oldest first.
+/// Returns a page of the owner's versions that are newer than `version`, oldest first.
 pub(crate) async fn after(db: &Db, owner: &Owner, version: Version) -> Result<Vec<Entry>> {
     db.all(sql!(
         concat!(

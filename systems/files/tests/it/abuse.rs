@@ -78,9 +78,9 @@ async fn stalled_downloads_and_uploads_block_only_their_own_account() {
     for _ in 0..8 {
         stuck.push(begin_download(&bob, "/dav/huge", "").await);
     }
-    // Send 257 more requests, which would exceed the node's total limit if they could all run. Do
-    // so right after the 8 stuck downloads, and again after the 8 stuck uploads, so that the stuck
-    // requests have not timed out yet.
+    // Each `fill_queue` sends 257 more requests, which would exceed the node's total limit if they
+    // could all run. Call it right after starting the 8 stuck downloads or uploads, before those
+    // can time out.
     let downloads = fill_queue(&bob, "GET /dav/huge", "").await;
     for _ in 0..8 {
         stuck.push(bob.begin_put("/never", "content-length: 1000000\r\n").await);
@@ -97,7 +97,7 @@ async fn stalled_downloads_and_uploads_block_only_their_own_account() {
 }
 
 #[tokio::test]
-async fn stalled_downloads_from_ten_networks_block_neither_a_link_nor_its_owner() {
+async fn stalled_downloads_from_ten_networks_block_neither_a_share_link_nor_its_owner() {
     let node = [start(&Data::new().with_objects(), &["--trust", "127.0.0.1"])];
     let bob = Device::of(&node, "bob").await;
     let chunk = random(1, 1_000_000);

@@ -67,8 +67,9 @@ impl System for Files {
         client.set("path", &format!("{folder}/file"));
         client.set("hash", &hash("chunk"));
         client.set("version", "2");
-        // Set a placeholder for the share link's token. The suite's rate limit check uses URLs that
-        // contain `{link}`, but does not ask for a real link.
+        // Give `{link}`, the token of a share link, a dummy value. The suite's rate limit check
+        // sends URLs that contain `{link}` even when `client.needs("link")` is false, in which case
+        // no real link is created below.
         client.set("link", "0");
         let size = if is_long() { 2_000_000 } else { 10_000 };
 

@@ -10,16 +10,17 @@ use testing::{Data, Postgres, Program, answer, documented_failover_step, eventua
 
 use crate::support::{Device, bytes, each, large, object_names, start};
 
-/// What Ada sees of the file that she uploads after the failover.
+/// What happens to the file that the test user, Ada, uploads after the failover.
 #[derive(Debug, PartialEq)]
 struct Outcome {
     is_readable: bool,
-    /// Whether Ada's other device gets the change, or is told to list all files again.
+    /// Whether Ada's other device learns about the file, either from `GET /changes` or by being
+    /// told to list all files again.
     is_synced: bool,
 }
 
 /// Makes two changes that the standby misses: an abandoned upload is deleted, and a file is saved.
-/// Returns the cursor of a device that has seen that file.
+/// Returns the `GET /changes` cursor of a device that has seen the saved file.
 async fn outrun_standby(server: &Postgres, data: &Data, node: &Program) -> String {
     let ada = Device::of(slice::from_ref(node), "ada").await;
     bytes(ada.chunk(large("report"))).await;
@@ -107,7 +108,7 @@ async fn after_a_failover_without_a_new_epoch_an_upload_is_unreadable_and_not_sy
 }
 
 #[tokio::test]
-async fn after_a_failover_a_node_that_kept_running_loses_an_upload_despite_a_new_epoch() {
+async fn a_node_that_is_not_restarted_after_a_database_failover_loses_an_upload() {
     let Some(server) = Postgres::start() else { return };
     let data = server.data();
     let node = start(&data, &[]);

@@ -47,9 +47,9 @@ async fn crashes_during_uploads_and_deletions_lose_nothing() {
 
     let writers = (0..3).map(async |writer| {
         for step in (0..).take_while(|_| !is_over.get()) {
-            // Every fourth file is kept, and gets unique content. The other files share 30
-            // contents. No kept file uses those contents, so the garbage collection can delete
-            // them.
+            // Every fourth file is kept, and gets unique content. Each of the other files gets one
+            // of 30 shared contents. No kept file uses those contents, so the garbage collection
+            // can delete their chunks.
             let kept = step % 4 == 0;
             let seed = if kept { 1000 + 3 * step + writer } else { step % 40 };
             let path = format!("/{seed}-{writer}-{step}");
@@ -103,7 +103,7 @@ async fn crashes_during_uploads_and_deletions_lose_nothing() {
 }
 
 #[tokio::test]
-async fn a_garbage_collection_that_is_killed_continues_after_the_restart() {
+async fn garbage_collection_resumes_after_the_nodes_are_killed_and_restarted() {
     let mut site = Site::start(&GC_OFTEN);
     let ada = site.device("ada").await;
     ada.put("/file", large("text")).await;

@@ -360,8 +360,8 @@ async fn an_upload_that_cannot_fit_is_refused_before_it_is_sent() {
 
     let headers = "expect: 100-continue\r\ncontent-length: 60000\r\n";
     assert_eq!(read_status(&mut ada.raw("PUT /dav/other", headers).await).await, 507);
-    // An upload of the same size that replaces the file is accepted, because it may need no new
-    // chunks.
+    // Replacing `/file` with the same content succeeds. The server must not reject a replacement
+    // for its size alone, because it may reuse the chunks that are already stored.
     ada.put("/file", random(1, 60_000)).await;
 }
 

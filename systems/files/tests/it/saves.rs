@@ -88,7 +88,7 @@ async fn write_like_finder(ada: &Device, folder: &str, name: &str, content: &str
 }
 
 #[tokio::test]
-async fn finder_replaces_a_file_and_apps_save_through_a_temporary_folder() {
+async fn macos_finder_can_replace_a_file_and_apps_can_save_through_a_temporary_folder() {
     const NFD: &str = "U%CC%88bung.txt";
     let site = Site::start(&[]);
     let ada = site.device("ada").await;
@@ -156,7 +156,7 @@ async fn a_share_link_survives_only_if_its_removed_file_is_put_back_within_a_min
 }
 
 #[tokio::test]
-async fn a_deleted_files_link_stays_dead_if_revoked_or_a_folder_or_other_user_takes_the_path() {
+async fn a_share_link_does_not_resume_after_revocation_or_for_a_folder_or_another_users_file() {
     let site = Site::start(&[]);
     let ada = site.device("ada").await;
     let mut links = Vec::new();

@@ -1,5 +1,5 @@
-//! The benchmarks of the README, and uploads on a slow connection. Without `VOUSSOIR_LONG`, they
-//! run with little data.
+//! The benchmarks behind the README's figures, and a test of uploads on a slow connection. Without
+//! `VOUSSOIR_LONG`, the tests use little data or are skipped.
 
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader, Read, Write};

@@ -6,7 +6,7 @@ use testing::{eventually, ok, status};
 use crate::support::{GC_OFTEN, Site, bytes, expire_uploads, hash, large, object_names, random};
 
 #[tokio::test]
-async fn an_upload_resumes_and_sends_its_chunks_in_parallel() {
+async fn a_client_can_upload_chunks_in_parallel_and_resume_an_incomplete_upload() {
     let site = Site::start(&[]);
     let ada = site.device("ada").await;
     let chunks: Vec<_> = (0..6).map(|seed| random(seed, 50_000)).collect();
@@ -44,9 +44,10 @@ async fn range_requests_work_across_chunks_and_across_pages_of_the_chunk_list() 
     ada.put("/empty", "").await;
     assert_eq!(ada.get("/empty").await, b"");
 
-    // A purge deletes at most one large version per transaction, and 300 chunks make this version
-    // large. The purge must continue in a new transaction, and also remove the record of the
-    // deletion.
+    // The purge (`DELETE /versions`) must remove two versions: the file's content, and the marker
+    // of the file's deletion. With 300 chunks, the content is a large version, and a transaction
+    // purges at most one of those. So this also checks that the purge continues in a new
+    // transaction.
     ada.ok("DELETE /dav/file").await;
     assert_eq!(ada.json("DELETE /versions").await["purged"], 2);
     // Only the version of `/empty` is left. Its database row counts as 512 bytes.

@@ -19,7 +19,8 @@ use tokio::net::TcpStream;
 pub(crate) const FILES: &str = env!("CARGO_BIN_EXE_files");
 pub(crate) const OPTIONS: [&str; 2] = ["--demo-password", "secret"];
 
-/// Makes each node collect garbage ten times per second.
+/// Makes each node collect garbage ten times per second. The interval follows `--keep-purged`, but
+/// is at least 100 ms.
 pub(crate) const GC_OFTEN: [&str; 2] = ["--keep-purged", "0s"];
 
 /// A running system under test. It has one node with SQLite and a local directory by default, or
@@ -279,7 +280,7 @@ impl Device {
         self.json(&format!("PUT /shares{path}")).await["url"].as_str().unwrap().to_owned()
     }
 
-    /// Returns the whole history, newest first.
+    /// Returns all versions that `GET /versions` lists for this user, newest first.
     pub(crate) async fn history(&self) -> Vec<Value> {
         let mut all: Vec<Value> = Vec::new();
         loop {

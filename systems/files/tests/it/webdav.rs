@@ -38,7 +38,7 @@ async fn special_characters_in_file_names_are_treated_literally() {
 }
 
 #[tokio::test]
-async fn a_folder_is_not_moved_into_itself_or_over_its_parent() {
+async fn a_folder_cannot_be_moved_or_copied_into_itself_or_over_its_parent() {
     let site = Site::start(&[]);
     let ada = site.device("ada").await;
     ada.save("/a/b/c", "text", None).await;
@@ -111,8 +111,8 @@ async fn webdav_edge_cases_get_the_status_codes_that_the_rfcs_require() {
         ("GET /dav/d/f", &[("if-none-match", &**weak)], "", 304),
         ("GET /dav/d/f", &[("if-modified-since", THEN)], "", 304),
         ("GET /dav/d/f", &[("if-modified-since", OLD)], "", 200),
-        // The file's modification time is in 1970, but it was uploaded just now, so a client's copy
-        // from 2000 may be outdated.
+        // The upload set the file's modification time to 1970, but the content was stored just now.
+        // A copy that a client cached in 2000 may therefore be outdated.
         ("GET /dav/d/f", &[("if-modified-since", "Sat, 01 Jan 2000 00:00:00 GMT")], "", 200),
         ("GET /dav/d/f", &[("if-modified-since", "Fri, 01 Jan 2100 00:00:00 GMT")], "", 304),
         ("GET /dav/d/f", &[("if-modified-since", THEN), ("if-none-match", "\"x\"")], "", 200),

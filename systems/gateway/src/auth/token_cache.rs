@@ -20,8 +20,8 @@ use crate::auth::identity::Identity;
 /// measured in bytes because some providers grant as many scopes as a client asks for.
 const CAPACITY_BYTES: u64 = 8 << 20;
 
-/// The estimated size of an entry's hash, its fixed-size fields, and the cache's bookkeeping for
-/// it.
+/// The estimated overhead of a cache entry: the token's hash, the fixed-size fields, and the
+/// cache's bookkeeping.
 const ENTRY_BYTES: u64 = 384;
 
 /// A cache from recently accepted tokens to the identities of their clients. All times are seconds
@@ -74,7 +74,7 @@ mod tests {
     }
 
     #[test]
-    fn tokens_with_large_scopes_stay_within_the_capacity() {
+    fn the_token_cache_stays_within_its_byte_capacity_if_tokens_have_large_scopes() {
         let cache = TokenCache::new().unwrap();
         let large = identity(vec!["x".repeat(1 << 10); 16]);
         for token in 0..1000 {

@@ -69,7 +69,8 @@ pub struct Timeouts {
     /// The time in which a client must send the headers of its next request.
     #[serde(deserialize_with = "duration::positive::deserialize")]
     pub request_head: Duration,
-    /// How far a request body may fall behind an upload at the minimum rate, `bounds.upload_rate`.
+    /// The longest allowed pause in a request body. This is also how far an upload may fall behind
+    /// the minimum rate, `bounds.upload_rate`.
     #[serde(deserialize_with = "duration::positive::deserialize")]
     pub request_body: Duration,
     /// The longest that a client may pause while it reads a response.

@@ -44,7 +44,7 @@ impl Server {
         }
     }
 
-    /// Starts the server again on its port.
+    /// Starts the server again on the same port, unless it is already running.
     pub(crate) async fn revive(&self) -> Result<(), Error> {
         if !self.is_running() {
             self.run().await?;
@@ -65,8 +65,8 @@ impl Server {
 }
 
 /// Returns an app that answers every path except `/healthz` with a greeting. The `flaky` server
-/// fails most requests for 7 seconds out of every 30, but never fails `/hello`, which the README
-/// uses.
+/// fails 67% of the requests for 7 seconds out of every 30, and 2% otherwise. It never fails
+/// `/hello`, which the README uses.
 fn app(id: &'static str, delay: u64) -> Router {
     let started = Instant::now();
     // The unused `Bytes` argument makes axum read the body. hyper might close the connection if the

@@ -75,8 +75,8 @@ impl Restarts {
         Ok(changes)
     }
 
-    /// Stops the process that this one replaces. Then starts the program again on each `SIGUSR2`,
-    /// until the new process stops this one.
+    /// Stops the old process, if this process is replacing one. Then starts a successor on each
+    /// `SIGUSR2`, until a successor stops this process.
     pub(crate) async fn run(&mut self, gateway: &Gateway) {
         // Apply the old process's remaining changes in a separate task. The future of `run` is
         // dropped when our own shutdown begins, but changes can still arrive after that.
@@ -102,7 +102,8 @@ impl Restarts {
         }
     }
 
-    /// Sends the last changes to the successor. Call it when the console has closed.
+    /// Sends the last state changes to the new process, if there is one. Call this after the
+    /// console has closed, so that no more changes can come from there.
     pub(crate) async fn finish(self) {
         if let Some((state, sending)) = self.handover {
             state.end_handover();
@@ -142,8 +143,8 @@ async fn send_state(
     Ok(())
 }
 
-/// Parses a line of JSON as a change. Logs a warning and returns `None` if this version of the
-/// program does not understand it.
+/// Parses a line of JSON from the old process into a `Change`. Logs a warning and returns `None` if
+/// this version of the program does not understand the line.
 fn parse(line: &str) -> Option<Change> {
     let change = serde_json::from_str(line);
     change.inspect_err(|error| tracing::warn!("cannot take over a change: {error}")).ok()

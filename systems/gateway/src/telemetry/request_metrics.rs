@@ -56,8 +56,8 @@ pub(crate) struct RequestMetrics {
 pub struct RequestCounts {
     /// The number of requests.
     pub requests: u64,
-    /// The number of requests that got no complete response, a status of 500 or above, or a gRPC
-    /// failure.
+    /// The number of requests that ended with a status of 500 or above, with a gRPC failure, or
+    /// without a complete response.
     pub failures: u64,
     /// The number of `failures` in which the client disconnected before the response (status 499).
     pub canceled: u64,

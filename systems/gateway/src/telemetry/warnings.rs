@@ -1,5 +1,5 @@
-//! Warnings that clients can cause. Each cause gets at most one line per second and upstream, so
-//! that an outage does not flood the log.
+//! Warnings that clients can cause. So that an outage does not flood the log, each combination of a
+//! problem and an upstream is logged at most once per second.
 
 use std::fmt::Display;
 use std::net::IpAddr;

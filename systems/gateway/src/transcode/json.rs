@@ -146,8 +146,9 @@ fn deserialize(
     })
 }
 
-/// Returns `parsed` if `json` is exactly one well-formed JSON value. Otherwise, returns an error
-/// with the position of the syntax error, and with the affected field if that is known.
+/// Checks that `json` is exactly one well-formed JSON value, and if so, returns `parsed` unchanged.
+/// Otherwise, returns the syntax error with its position. If `parsed` is an error too, the syntax
+/// error names the same field.
 fn check_syntax<T>(json: &[u8], parsed: Result<T, InvalidField>) -> Result<T, InvalidField> {
     let Err(error) = serde_json::from_slice::<IgnoredAny>(json) else { return parsed };
     let field = parsed.err().map(|invalid| invalid.field).unwrap_or_default();

@@ -20,7 +20,8 @@ use crate::protocol::problem::Problem;
 
 pub(super) const JSON: HeaderValue = HeaderValue::from_static("application/json");
 
-/// The reason why a call has failed. An error response carries it in its extensions.
+/// The reason why a call has failed. `write` also stores the `Status` in the error response's
+/// extensions, for code that inspects the response later.
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct Status {
     pub(crate) code: u8,

@@ -59,8 +59,9 @@ impl Template {
         }
         let parts: Vec<_> = if path.is_empty() { Vec::new() } else { path.split('/').collect() };
 
-        // `**` matches the `spare` parts of the path, which are left over when each other segment
-        // has taken one part. `start` maps a segment's index to the index of its first part.
+        // Each segment other than `**` matches exactly one part of the path, and `**` matches the
+        // `spare` parts that are left. `start` maps a segment's index to the index of its first
+        // part.
         let many = self.segments.iter().position(|segment| *segment == Segment::Many);
         let fixed = self.segments.len() - usize::from(many.is_some());
         let spare = parts.len().checked_sub(fixed).filter(|&spare| spare == 0 || many.is_some())?;

@@ -9,8 +9,8 @@ pub(crate) struct Affinity(String);
 
 impl Affinity {
     /// Creates the cookie's name by appending the cluster to `name`, unless the cluster is
-    /// `default`. If all clusters of one site used the same name, they would overwrite each other's
-    /// cookie.
+    /// `default`. If all clusters of one site used the same name, their cookies would overwrite
+    /// each other.
     pub(crate) fn new(name: &str, cluster: &str) -> Self {
         let is_special = |c: char| !c.is_ascii_alphanumeric() && !"-.".contains(c);
         match cluster {

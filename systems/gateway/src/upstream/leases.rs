@@ -18,8 +18,9 @@ const MAX_SERVERS: usize = 256;
 /// How long a registration lasts without a renewal, unless its cluster sets `lease`.
 const DEFAULT_LEASE: Duration = Duration::from_secs(15);
 
-/// How long the other servers get to renew their leases after an outage. A registered server must
-/// have been renewing for this long before it can take over from a server whose lease has expired.
+/// How long a registered server must have kept its lease without a gap before it can take over from
+/// a server whose lease has expired. After an outage, this gives all servers time to renew before
+/// the first one back replaces them.
 const GRACE: Duration = Duration::from_secs(2);
 
 /// The servers that have registered themselves, in all clusters.
@@ -34,9 +35,9 @@ struct Lease {
     unbroken_since: Instant,
     /// Whether the lease has expired, but the server is kept because no other server can take over.
     is_overdue: bool,
-    /// Whether `expire` has seen the server unhealthy while its last renewal was at least `GRACE`
-    /// ago. Such a server is removed when its lease expires, even if its health checks pass again,
-    /// because another program may have taken over its address.
+    /// Whether `expire` has found the server unhealthy when it had not renewed for at least
+    /// `GRACE`. Such a server is removed when its lease expires, even if its health checks pass
+    /// again, because another program may have taken over its address.
     has_failed: bool,
 }
 

@@ -133,7 +133,7 @@ async fn round_robin_honors_weights() {
 }
 
 #[tokio::test]
-async fn injected_faults_reach_clients_and_eject_no_upstream() {
+async fn errors_injected_by_a_route_are_not_retried_and_do_not_eject_the_upstream() {
     let server = Upstream::named("a").await;
     let options = "[[route]]\nname = 'test'\nfaults = { error_rate = 0.5 }\n";
     let gateway = gateway(options, &[server.address]).await;

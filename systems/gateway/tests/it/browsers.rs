@@ -112,7 +112,7 @@ async fn rejections_are_not_cacheable_even_if_the_route_sets_cache_control() {
 }
 
 #[tokio::test]
-async fn an_error_response_to_head_has_no_body_over_http2() {
+async fn an_error_response_to_a_head_request_has_no_body_over_http2() {
     let gateway = gateway("[[route]]\npath = '/other'", &[files().await.address]).await;
     let mut client = http2(gateway.address()).await;
     let mut request = target("/");

@@ -329,7 +329,7 @@ async fn bodies_arrive_intact_and_disk_space_is_freed_under_tight_buffer_limits(
 }
 
 #[tokio::test]
-async fn the_route_or_the_server_can_turn_off_response_buffering() {
+async fn a_route_option_or_an_upstream_response_header_can_turn_off_response_buffering() {
     for (route, answer) in [
         ("[[route]]\nbuffer_responses = false", "x-any: thing"),
         ("", "content-type: text/event-stream"),
@@ -415,7 +415,7 @@ async fn a_truncated_response_does_not_look_complete_with_http_1_0() {
 }
 
 #[tokio::test]
-async fn an_http2_client_that_never_takes_the_last_frame_is_disconnected() {
+async fn an_http2_client_that_never_reads_the_end_of_a_response_is_disconnected() {
     let server = Upstream::named("more than one byte").await;
     let gateway =
         gateway("[timeouts]\nrequest_head = '1s'\nsend = '500ms'", &[server.address]).await;

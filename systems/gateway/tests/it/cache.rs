@@ -55,7 +55,7 @@ async fn only_anonymous_requests_on_a_cached_route_share_responses() {
 }
 
 #[tokio::test]
-async fn api_keys_and_cookies_that_only_the_upstream_checks_bypass_the_cache() {
+async fn requests_with_api_keys_or_cookies_for_the_upstream_bypass_the_cache() {
     let server = counting_server().await;
     let gateway = gateway("[[route]]\nname = 'all'\ncache = true", &[server.address]).await;
     let names = [

@@ -277,9 +277,9 @@ fn proxy_routes() -> Vec<Route> {
     ]
 }
 
-/// Returns the console's routes. The console has only the default rate limit, and no option lowers
-/// it. The routes are therefore marked as unlimited, so that the suite floods them but does not
-/// test their limit.
+/// Returns the console's routes. No option lowers the console's rate limit, so the conformance
+/// suite cannot test that limit. The routes are therefore marked as unlimited, and the suite only
+/// floods them.
 fn console_routes() -> Vec<Route> {
     let console = |line| Request::new(line).port(CONSOLE);
     let pages = [

@@ -123,7 +123,7 @@ async fn a_full_cluster_rejects_new_servers_but_accepts_replacements() {
 }
 
 #[tokio::test]
-async fn registrations_restart_no_other_health_check_and_removals_leave_no_metrics() {
+async fn registering_leaves_other_health_checks_running_and_deregistering_removes_metrics() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let checks = "health = { interval = '1h', timeout = '30m' }\nbalance.hash = 'path'";
     let options = format!("{checks}\n{OPEN}lease = '1h'");
@@ -161,7 +161,7 @@ async fn a_lease_expires_unless_it_is_renewed() {
 }
 
 #[tokio::test]
-async fn the_last_healthy_servers_outlive_their_leases() {
+async fn the_last_healthy_servers_stay_registered_after_their_leases_expire() {
     let options = format!("health = {{ interval = '50ms', timeout = '1m' }}\n{OPEN}lease = '2s'");
     let configured = Configured::start(&config(&options, &[])).await;
     let gateway = &configured.gateway;
@@ -169,8 +169,8 @@ async fn the_last_healthy_servers_outlive_their_leases() {
     let b = Upstream::named("b").await;
     let c = Upstream::named("c").await;
 
-    // Register each server once and never renew, so that the leases expire one after the other, as
-    // they do when the console becomes unreachable.
+    // Register each server once and never renew, so that the leases expire one after the other. The
+    // same happens when servers cannot reach the gateway's console, where they renew their leases.
     for (id, server) in [("a", &a), ("b", &b), ("c", &c)] {
         register(gateway, id, server.address.port()).await;
         tokio::time::sleep(std::time::Duration::from_millis(300)).await;
@@ -191,7 +191,7 @@ async fn the_last_healthy_servers_outlive_their_leases() {
 }
 
 #[tokio::test]
-async fn registrations_survive_a_reload_but_not_a_new_token() {
+async fn registrations_survive_a_config_reload_unless_the_cluster_token_changes() {
     let server = Upstream::named("a").await;
     let configured = Configured::start(&config(OPEN, &[])).await;
     let gateway = &configured.gateway;
@@ -246,7 +246,7 @@ async fn a_registration_does_not_reset_rate_limits_or_caches() {
 }
 
 #[tokio::test]
-async fn a_system_registers_whenever_the_gateway_starts_and_deregisters_on_stop() {
+async fn a_server_registers_after_each_gateway_start_and_deregisters_before_shutting_down() {
     let address = free_address(77);
     let text = config(&format!("{OPEN}lease = '1h'"), &[]);
     let mut config = Config::parse("test.toml", &text).unwrap();
@@ -292,7 +292,7 @@ fn invalid_discovery_options_are_rejected() {
 }
 
 #[tokio::test]
-async fn a_drained_server_stays_drained_at_a_new_port() {
+async fn a_drained_server_stays_drained_after_registering_with_a_new_port() {
     let configured = Configured::start(&config(OPEN, &[])).await;
     let gateway = &configured.gateway;
     register(gateway, "a", 1).await;

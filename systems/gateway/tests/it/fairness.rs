@@ -148,7 +148,7 @@ async fn an_idle_http2_connection_is_closed() {
 }
 
 #[tokio::test]
-async fn slow_small_uploads_occupy_neither_an_upstream_nor_a_bulkhead() {
+async fn slow_small_uploads_do_not_reach_the_upstream_or_hold_a_permit_until_complete() {
     let server = counting().await;
     let gateway = gateway("[policy]\nbulkhead = { limit = 1 }\n", &[server.address]).await;
 
@@ -174,7 +174,7 @@ async fn slow_small_uploads_occupy_neither_an_upstream_nor_a_bulkhead() {
 }
 
 #[tokio::test]
-async fn uploads_must_keep_the_minimum_rate() {
+async fn uploads_slower_than_the_minimum_rate_time_out() {
     let server = counting().await;
     let options = "[timeouts]\nrequest_body = '2s'\n";
     let gateway = &gateway(options, &[server.address]).await;
@@ -201,8 +201,8 @@ async fn uploads_must_keep_the_minimum_rate() {
 async fn a_streamed_response_that_the_client_stops_reading_needs_little_memory() {
     let server = slow_readers::large().await;
     let directory = tempfile::tempdir().unwrap();
-    // Turn buffering off, because these responses together would exceed the client's share of the
-    // disk.
+    // Turn off buffering to temporary files, because the 100 responses below would exceed the disk
+    // space that one client may use.
     let options = "all_routes.buffer_responses = false";
     let process = Process::start(&[], directory.path(), options, server.address);
 

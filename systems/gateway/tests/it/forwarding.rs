@@ -105,7 +105,7 @@ async fn spoofed_variants_of_trusted_headers_are_dropped_even_behind_a_proxy() {
 }
 
 #[tokio::test]
-async fn punctuation_in_header_names_bypasses_neither_removal_nor_routing() {
+async fn changing_the_punctuation_of_a_header_name_does_not_evade_header_removal_or_routing() {
     let routes = "
         [[route]]
         name = 'staff'
@@ -218,7 +218,7 @@ async fn replace_prefix_replaces_the_whole_path_if_the_route_has_no_wildcard() {
 }
 
 #[tokio::test]
-async fn the_encoded_slashes_option_forwards_double_slashes_but_routing_ignores_them() {
+async fn with_the_encoded_slashes_option_double_slashes_are_forwarded_but_ignored_in_routing() {
     let images = "[[route]]\nname = 'images'\npath = '/v1/images/*'\nreplace_prefix = '/resize'";
     let (gateway, _server) =
         echo(&format!("[all_routes]\nencoded_slashes = true\n{images}{ROUTES}")).await;

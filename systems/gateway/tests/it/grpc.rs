@@ -81,7 +81,7 @@ async fn unary_calls_return_messages_and_statuses() {
 }
 
 #[tokio::test]
-async fn streams_run_in_both_directions_and_may_pause() {
+async fn grpc_streams_run_in_both_directions_and_survive_idle_periods() {
     let options = "[timeouts]\nrequest_body = '50ms'\nresponse_body = '50ms'";
     let (_gateway, channel) = start(Server::builder(), options).await;
 

@@ -124,7 +124,7 @@ async fn latency(proxy: SocketAddr) -> Duration {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn with_slow_clients_the_latency_of_other_clients_is_close_to_that_behind_nginx() {
+async fn the_gateway_shields_other_clients_from_slow_clients_about_as_well_as_nginx() {
     if !has_python(&["flask", "gunicorn"]) || !installed("nginx") {
         return;
     }

@@ -66,7 +66,7 @@ async fn in_front_of(server: SocketAddr, timeouts: &str) -> Gateway {
 }
 
 #[tokio::test]
-async fn http2_connections_at_their_stream_limit_or_with_unread_responses_block_no_request() {
+async fn full_or_stalled_http2_upstream_connections_do_not_block_new_requests() {
     let server = server(|_, mut stream| async move { echo(&mut stream).await }).await;
     for (path, count) in [("/watch", 35), ("/large", 9)] {
         let gateway = in_front_of(server, "").await;
@@ -314,7 +314,7 @@ async fn a_connection_with_ntlm_or_negotiate_credentials_is_never_reused() {
 }
 
 #[tokio::test]
-async fn a_client_that_pauses_streams_of_small_messages_breaks_no_other_stream() {
+async fn pausing_streams_of_small_messages_does_not_break_other_streams() {
     const MESSAGES: usize = 6000;
 
     // The server interleaves the frames of all streams. By the time the last response has ended,

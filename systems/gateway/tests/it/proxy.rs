@@ -284,8 +284,8 @@ async fn websockets_carry_bytes_in_both_directions() {
     assert_fields(&why(&gateway, "socket").await, &expected);
 }
 
-/// Only WebSocket upgrades are passed on. After an upgrade to `h2c`, a client could send any number
-/// of requests past the rate limit.
+/// Only WebSocket upgrades are passed on. If the gateway allowed an upgrade to `h2c`, a client
+/// could bypass the rate limit by sending any number of requests over the upgraded connection.
 #[tokio::test]
 async fn upgrades_other_than_websocket_are_treated_as_ordinary_requests() {
     let server = switching().await;

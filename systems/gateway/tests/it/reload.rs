@@ -161,7 +161,7 @@ async fn a_full_limiter_admits_new_clients_and_counts_evictions_across_reloads()
 }
 
 #[tokio::test]
-async fn a_reload_keeps_the_state_of_upstreams_and_running_requests() {
+async fn a_reload_keeps_an_upstream_draining_and_lets_running_requests_finish() {
     let release = Arc::new(tokio::sync::Notify::new());
     let released = Arc::clone(&release);
     let slow = Upstream::start(move |_| {

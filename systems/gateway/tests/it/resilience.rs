@@ -56,9 +56,9 @@ async fn a_short_burst_of_failures_with_one_sticky_cookie_does_not_eject_the_ups
         read(send(&gateway, attack).await).await;
     }
 
-    // All ten requests must reach `a`, which shows that it was not ejected. The exception is a run
-    // that took a second or more, because after a second without any success, an upstream can be
-    // ejected even by failures that all have the same cookie.
+    // All ten requests must reach `a`, which shows that it was not ejected. Skip this check if the
+    // requests took a second or more. After a second without any success, even failures that all
+    // have the same cookie can eject an upstream.
     assert!(a.requests() == 10 || start.elapsed() >= Duration::from_secs(1), "{}", a.requests());
 }
 
@@ -242,7 +242,7 @@ async fn least_connections_counts_responses_that_still_stream() {
 }
 
 #[tokio::test]
-async fn stalled_uploads_eject_no_upstream() {
+async fn stalled_client_uploads_do_not_get_an_upstream_ejected() {
     let reader = Upstream::start(|request: Request<Incoming>| async {
         let _ = request.into_body().collect().await;
         text("complete")

@@ -144,7 +144,7 @@ async fn traffic_leaves_a_cluster_whose_only_reachable_upstream_is_draining() {
 }
 
 #[tokio::test]
-async fn a_hanging_mirror_gets_copies_without_delaying_the_real_responses() {
+async fn mirroring_requests_to_a_hanging_upstream_does_not_delay_the_real_responses() {
     let real = Upstream::named("real").await;
     let mirror = Upstream::start(|_| async { std::future::pending().await }).await;
     let route = "[[route]]\nname = \"all\"\nto = \"real\"\nmirror = \"next\"\n";
@@ -283,7 +283,8 @@ async fn retries_stay_within_their_budget() {
         server.requests() - before - 100
     };
 
-    // Allow for the elapsed time, because the budget also earns one retry per second.
+    // Returns the accepted range for a number of retries. The upper end grows with the elapsed
+    // time, because the retry budget also earns one retry per second.
     let about = |earned: u64| earned - 1..=earned + 1 + start.elapsed().as_secs();
 
     let retries = count_retries("/broken").await;
@@ -307,7 +308,7 @@ async fn a_route_with_fault_injection_responds_with_503_without_calling_the_upst
 }
 
 #[tokio::test]
-async fn a_breaker_of_one_route_does_not_affect_others() {
+async fn an_open_breaker_on_one_route_does_not_affect_other_routes() {
     let server = Upstream::start(|request: Request<Incoming>| async move {
         if request.uri().path() == "/hang" {
             std::future::pending::<()>().await;

@@ -126,8 +126,8 @@ async fn tls_clients_can_use_http1_and_http2() {
     assert!(gateway.stop().await, "an idle HTTP/2 connection does not delay the end");
 }
 
-/// The client stops reading one response, but keeps its connection alive, so the socket's timeout
-/// does not apply.
+/// The client stops reading one response, but keeps its HTTP/2 connection working, so a timeout on
+/// the socket would not notice the stalled response.
 #[tokio::test]
 async fn an_http2_response_that_is_not_read_is_canceled_after_the_send_timeout() {
     let directory = tempfile::tempdir().unwrap();

@@ -49,7 +49,7 @@ impl Site {
 }
 
 #[tokio::test]
-async fn the_claims_of_a_cached_token_are_rejected_with_another_signature() {
+async fn a_token_with_a_wrong_signature_is_rejected_even_if_the_same_claims_are_cached() {
     let site = Site::start().await;
     let claims = json!({ "exp": 1_u64 << 32 });
 

@@ -207,7 +207,7 @@ async fn a_json_body_sets_the_whole_grpc_message_or_one_field() {
 }
 
 #[tokio::test]
-async fn a_request_with_an_invalid_field_gets_a_400_that_names_it_and_reaches_no_server() {
+async fn a_request_with_an_invalid_field_is_not_forwarded_and_gets_a_400_naming_the_field() {
     let Some(echo) = Echo::start("", "").await else { return };
 
     for (line, field) in [
@@ -307,8 +307,8 @@ async fn a_grpc_stream_becomes_one_json_line_per_message_and_a_final_line_for_an
     assert_eq!((&second["result"]["count"], &last["error"]["code"]), (&json!(2), &json!(15)));
     assert_fields(&why(&echo.gateway, "lost").await, &json!({ "status": 200, "grpc_status": 15 }));
 
-    // With `is_new`, the server keeps a stream open forever. The headers and the first message must
-    // arrive anyway.
+    // If a request sets `is_new`, the test server keeps the stream open forever. The headers and
+    // the first message must reach the client anyway.
     let open = async |path| send(&echo.gateway, request(path).body(full("")).unwrap()).await;
     assert_eq!(open("/stream?is_new=true").await.status(), 200);
     let mut body = open("/stream?count=1&is_new=true").await.into_body();
@@ -555,7 +555,7 @@ async fn a_response_does_not_count_toward_the_transcoding_memory_limit() {
 }
 
 #[tokio::test]
-async fn a_header_whose_name_grpc_forbids_is_dropped() {
+async fn a_header_is_dropped_if_grpc_does_not_allow_its_name() {
     let Some(echo) = Echo::start("", "").await else { return };
     ask(&echo.gateway, "GET /any", &[("x$y", "1"), ("x_y", "1")]).await;
 
@@ -564,7 +564,7 @@ async fn a_header_whose_name_grpc_forbids_is_dropped() {
 }
 
 #[test]
-fn a_descriptor_set_that_uses_editions_gets_a_clear_error() {
+fn a_descriptor_set_that_uses_protobuf_editions_gets_a_clear_error() {
     let directory = tempfile::tempdir().unwrap();
     std::fs::write(directory.path().join("api.pb"), b"\x0a\x0d\x0a\x01a\x62\x08editions").unwrap();
 

@@ -32,9 +32,9 @@ impl Admin {
             without_data.extend(nodes.iter().cloned());
         }
 
-        // Warn about possible data loss whenever `without_data` has more than `reported` nodes.
-        // Without `--force`, one missing node loses nothing, so the warnings start at two nodes,
-        // and show the operator what `--force` would lose.
+        // Warn about possible data loss whenever `without_data` grows. Without `--force`, the
+        // warning only shows what `--force` would lose, and is printed only if at least two nodes
+        // lack their data.
         let mut reported = usize::from(!force);
         let mut shown = Reasons::new();
         loop {

@@ -32,8 +32,8 @@ struct Source {
 }
 
 impl Admin {
-    /// Loads backups into the cluster, and prints what can be missing from them. With `force`, the
-    /// risks that would otherwise stop the restore only cause warnings.
+    /// Loads backups into the cluster, and prints which data may be missing from the backups. With
+    /// `force`, the risks that would otherwise stop the restore only cause warnings.
     pub(crate) async fn restore(&self, directories: &[PathBuf], force: bool) -> Result<(), Error> {
         let sources = self.open_sources(directories)?;
         let target = Topology::new(self.greeting.members.clone())?;
@@ -107,8 +107,8 @@ impl Admin {
         Ok(sources)
     }
 
-    /// Prints what can be missing from the backups. Returns the risks that the operator must accept
-    /// with `--force`.
+    /// Prints which data may be missing from the backups. Returns the risks that the operator must
+    /// accept with `--force`.
     fn report_loss(&self, sources: &[Source]) -> Result<Vec<String>, Error> {
         let all = || sources.iter().map(|source| &source.metadata);
         let mut risks = Vec::new();
@@ -130,7 +130,7 @@ impl Admin {
             );
         }
 
-        // A directory counts as missing if it is damaged, or if its node had not finished
+        // A node's backup counts as missing if it is damaged, or if the node had not finished
         // recovering its data.
         let has_backup = |node: &NodeId| {
             sources.iter().any(|Source { metadata, damage, .. }| {

@@ -23,8 +23,8 @@ use crate::node::Node;
 /// How long a client can leave its replies unread before it is disconnected.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The number of reply bytes that a connection can keep buffered after it has released its permit.
-/// Above this size, the buffer is flushed at once.
+/// The maximum number of reply bytes that a connection keeps in its output buffer. Above this size,
+/// the buffer is flushed at once, while the batch of commands still holds its permit.
 const MAX_OUTPUT: usize = 32 << 10;
 
 struct Connection {
@@ -83,9 +83,9 @@ impl Connection {
 
     /// Runs a batch of commands concurrently, and writes their replies.
     ///
-    /// While the replies are written, only the permit from this client's own `Share` is held. All
-    /// commands have finished by then, so a client that does not read its replies holds none of the
-    /// permits that other clients need.
+    /// While the replies are written, the connection holds only the permit from this client's own
+    /// `Share`. All commands have finished by then, so a client that does not read its replies
+    /// cannot hold on to permits that other clients need.
     async fn run_batch(&mut self, batch: &[Command]) -> io::Result<()> {
         let permit = self.share.commands(batch.iter().map(Command::cost).sum()).await;
         let replies = if let Err(failure) = &permit {

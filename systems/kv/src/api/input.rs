@@ -51,7 +51,8 @@ impl Input {
         }
 
         if self.large.is_some() && !commands.is_empty() {
-            // Copy the rest into a new buffer, to free the memory that the large command took.
+            // Copy the unparsed bytes into a new buffer, to free the memory that the large command
+            // took.
             self.buffer = BytesMut::from(&self.buffer[..]);
         }
         (commands, None)

@@ -22,9 +22,9 @@ use crate::message::Consistency;
 use crate::node::Node;
 use crate::record::Record;
 
-/// How many units of a client's share it takes to read a key. Writing a key takes 1. Reads take
-/// more because they can fetch a large value from each replica, whereas a write's value is already
-/// covered by the limits on large inputs.
+/// The cost of reading a key, in units of a client's share. Writing a key costs 1 unit. A read
+/// costs more because it can fetch a large value from each replica, whereas `Share::large_input`
+/// already limits writes of large values.
 pub(super) const READ_COST: u32 = 4;
 
 /// The maximum total cost of the commands that one connection runs concurrently. It is half of the
@@ -36,9 +36,9 @@ pub(super) const MAX_COST: u32 = 64;
 /// `--client-requests`.
 const UNITS: u32 = 16;
 
-/// A client's reads can have this many bytes times `--client-requests` in flight from each replica.
-/// The bytes are limited because other clients' commands queue behind them on the connections
-/// between the nodes.
+/// Multiplied by `--client-requests`, this is how many bytes a client's reads can have in flight
+/// from each replica. The limit exists because other clients' commands queue behind these bytes on
+/// the connections between the nodes.
 const READ_BYTES: u32 = 512 << 10;
 
 /// The record size that is assumed for a client's first reads.
@@ -160,7 +160,8 @@ impl Share {
         acquire(&self.large_inputs, 1).await
     }
 
-    /// Waits until the client may send a command with many large values.
+    /// Waits until the client may send a command that reaches `input::HUGE` bytes. A client can
+    /// send only one such command at a time.
     pub(super) async fn huge_input(&self) -> Outcome<OwnedSemaphorePermit> {
         acquire(&self.huge_inputs, 1).await
     }

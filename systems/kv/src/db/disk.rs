@@ -59,7 +59,8 @@ const MAX_SHORT_KEY: usize = 256;
 
 const PROBE_INTERVAL: Duration = Duration::from_secs(2);
 
-/// A key, its version on the disk, and its new record. An empty record removes the key.
+/// A key, the version that is currently stored for that key, and the key's new record. An empty
+/// record removes the key.
 pub(crate) type Change<'a> = (&'a Bytes, Option<&'a [u8]>, &'a Record);
 
 pub(crate) struct Disk {
@@ -101,8 +102,8 @@ impl Disk {
             let options = KeyspaceCreateOptions::default().with_kv_separation(apart);
             options.max_memtable_size(MEMTABLE_BYTES)
         })?;
-        // Keep this memtable small, because every commit writes a new `Seal` to it, and old
-        // versions stay in memory until the memtable is flushed.
+        // Keep the memtable of `meta` small. Every commit overwrites the `Seal` (the commit count
+        // and checksum) there, and the old values stay in memory until the memtable is flushed.
         let meta =
             db.keyspace("meta", || KeyspaceCreateOptions::default().max_memtable_size(1 << 20))?;
 
@@ -267,7 +268,8 @@ impl Disk {
         }
     }
 
-    /// Commits a batch that changes the checksum by `difference`.
+    /// Commits a batch, and adds `difference` to the checksum of all records, which is stored in
+    /// the `Seal`.
     fn commit(&self, mut batch: OwnedWriteBatch, difference: u64) -> Result<(), Error> {
         self.health.watch(|| {
             let (seal, witness) = &mut *self.last_commit.lock();

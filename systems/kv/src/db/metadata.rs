@@ -33,7 +33,8 @@ pub(crate) struct Metadata {
     /// `false` for a backup, and for an empty directory that may be replacing a lost one. It
     /// becomes `true` when the node has recovered.
     pub(crate) is_complete: bool,
-    /// The `--grace` of the node that was backed up, or `None` if this is not a backup.
+    /// In a backup, how long the original node kept tombstones (its `--grace` option). `None` if
+    /// this is not a backup.
     pub(crate) backup_grace: Option<Duration>,
 }
 
@@ -63,7 +64,7 @@ impl MetadataStore {
         Arc::clone(&self.topology.read())
     }
 
-    /// Stores the metadata for the first time since the process started.
+    /// Saves the metadata that this process starts with. Use `update` for later changes.
     pub(crate) async fn init(self: &Arc<Self>, metadata: Metadata) -> Result<(), Error> {
         self.save(metadata, Arc::clone(&self.turn).lock_owned().await).await
     }

@@ -28,8 +28,8 @@ pub(super) fn checksum(key: &[u8], version: Option<&[u8]>) -> u64 {
     version.map_or(0, |version| position(&[key, version].concat()))
 }
 
-/// A file that holds the number of commits, and is stored next to the database. It reveals writes
-/// that are missing from the end of the write-ahead log.
+/// A file next to the database that holds the number of commits. If the database has fewer commits
+/// than this file says, writes are missing from the end of its write-ahead log.
 pub(super) struct Witness(File);
 
 impl Witness {

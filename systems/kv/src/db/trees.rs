@@ -8,11 +8,12 @@ use voussoir::quorum::{ConfigError, MerkleTree};
 
 use crate::topology::{NodeId, Topology, position};
 
-/// The depth of a tree, which gives 4,096 leaves for each pair of nodes. One more level would take
-/// 16 times the memory.
+/// The depth of each Merkle tree. This node keeps one tree for each other node, and a depth of 3
+/// gives each tree 4,096 leaves. One more level would take 16 times the memory.
 const DEPTH: u8 = 3;
 
-/// The trees for one topology, which determines the keys that two nodes share.
+/// This node's Merkle trees, one for each other node. They are only valid for `topology`, because
+/// the topology determines which keys two nodes share.
 pub(super) struct Trees {
     topology: Arc<Topology>,
     me: NodeId,

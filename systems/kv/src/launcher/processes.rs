@@ -20,7 +20,8 @@ use crate::topology::NodeId;
 /// The file with the addresses of the nodes.
 const LIST: &str = "cluster.json";
 
-/// A node listens for other nodes on its port for Redis clients plus this offset.
+/// The offset between two ports of a node. If Redis clients connect to port 6379, other nodes
+/// connect to port 6479.
 const PEER_PORTS: u16 = 100;
 
 const RECOVERY_WAIT: Duration = Duration::from_secs(10);

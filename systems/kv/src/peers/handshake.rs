@@ -1,9 +1,9 @@
 //! The first two frames of each connection. The caller says which node it wants, and the node says
 //! who it is.
 //!
-//! Both sides compare the cluster id and the name of the node. An address may now belong to another
-//! cluster, whose data must not mix with ours. It may also belong to another node of ours, which
-//! must not count twice in a quorum.
+//! Both sides compare the cluster id and the node's name, because addresses can be reused. A known
+//! address may now belong to another cluster, whose data must not mix with ours. It may also belong
+//! to a different node of our cluster, which would then count twice in a quorum.
 
 use std::io;
 use std::time::Duration;

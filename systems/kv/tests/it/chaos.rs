@@ -177,8 +177,9 @@ async fn cause(fault: Fault, lab: &mut Lab, log: &Log, random: &mut SmallRng, ne
         }
         Fault::HungDisk => {
             some.iter().copied().for_each(disk::hang);
-            // Usually, wait until the nodes notice the hang, and then restart another node. With
-            // `VOUSSOIR_LONG`, sometimes skip this, to check that an unnoticed hang is safe, too.
+            // Usually, wait until the nodes notice the hang, and then restart a node whose disk
+            // works. With `VOUSSOIR_LONG`, sometimes skip both steps, to check that an unnoticed
+            // hang is safe, too.
             if !is_long() || random.random_bool(0.7) {
                 sleep(HUNG).await;
                 lab.kill(others[0]);

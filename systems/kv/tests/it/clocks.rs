@@ -7,7 +7,7 @@ use crate::cluster::{run, text};
 use crate::lab::{Lab, client, disk, each_key, expect_keys};
 
 #[tokio::test]
-async fn a_node_reports_that_its_clock_is_wrong_and_no_command_fails() {
+async fn a_node_with_a_wrong_clock_reports_the_problem_and_keeps_serving_commands() {
     let Some(mut lab) = Lab::start(5, &[]).await else { return };
     for offset in ["+365d", "-2", "+0"] {
         lab.set_clock(1, offset);

@@ -176,8 +176,8 @@ pub(crate) async fn text(connection: &mut MultiplexedConnection, command: &str) 
     redis::from_redis_value(run(connection, command).await.unwrap()).unwrap()
 }
 
-/// Reads a key with `VGET`. Returns the token for the next write, and the values of all siblings in
-/// alphabetical order.
+/// Reads a key with `VGET`. Returns the version token to pass to the next write, and the key's
+/// concurrent values (siblings) in alphabetical order.
 pub(crate) async fn siblings(
     connection: &mut MultiplexedConnection,
     key: &str,

@@ -84,8 +84,8 @@ async fn a_forced_node_removal_reports_the_lost_keys_and_keeps_the_rest() {
 #[tokio::test]
 async fn a_restore_is_refused_if_it_could_lose_keys_or_bring_deleted_keys_back() {
     let Some(mut lab) = Lab::start(4, &[]).await else { return };
-    // Store so much data that the records do not fit into one page. Write them one at a time, so
-    // that the client's timeout applies to each write separately.
+    // Store so much data that a restore has to read the records in several batches of `PAGE_BYTES`.
+    // Write the keys one at a time, so that the client's timeout applies to each write separately.
     let value = "x".repeat(20_000);
     let mut writer = client(1).await;
     for index in 0..KEYS {
@@ -146,9 +146,9 @@ async fn the_backup_of_a_node_that_missed_a_join_brings_no_deleted_key_back() {
     each_key(1, "DEL @").await;
     sleep(GRACE).await;
 
-    // This backup is recent, but node 3 was partitioned and still holds the deleted values, which
-    // it is about to hand over. The other nodes still have the tombstones only because their
-    // garbage collection (`sweep`) depends on node 3's reply.
+    // This backup is recent, but node 3 is partitioned, so it has missed the deletions and still
+    // holds the values. It will hand them over once the partition heals. The other nodes still have
+    // the tombstones only because their garbage collection (`sweep`) needs a reply from node 3.
     assert!(back_up(3, "/run/new").await.unwrap_err().contains("has missed a membership change"));
     back_up(3, "/run/new --force").await.unwrap();
     heal();

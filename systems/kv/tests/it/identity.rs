@@ -51,7 +51,7 @@ async fn another_cluster_at_a_dead_nodes_address_is_not_treated_as_a_member() {
 }
 
 #[tokio::test]
-async fn a_new_cluster_is_founded_only_if_all_members_are_empty() {
+async fn a_new_cluster_is_founded_only_if_all_members_have_empty_disks() {
     let Some(mut lab) = Lab::start(3, &[]).await else { return };
     each_key(1, "CONSISTENCY ALL SET @ first").await;
     let first = lab.status(3).await["cluster"].clone();

@@ -91,7 +91,7 @@ async fn hinted_handoff_over_a_slow_link_does_not_resend_values() {
 }
 
 #[tokio::test]
-async fn a_node_that_missed_joins_during_a_partition_uses_the_new_replicas() {
+async fn after_a_partition_heals_a_node_uses_the_replicas_that_joined_while_it_was_cut_off() {
     let Some(mut lab) = Lab::start(4, &[]).await else { return };
     each_key(2, "SET @ old").await;
 

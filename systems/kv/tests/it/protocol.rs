@@ -1,4 +1,5 @@
-//! Tests with clients that expect a real Redis server, forge tokens, or do not read their replies.
+//! Tests with clients that expect a real Redis server, send forged version vectors, or do not read
+//! their replies.
 
 use redis::Value;
 use testing::{eventually, until};
@@ -57,7 +58,7 @@ async fn commands_and_patterns_give_the_same_answers_as_redis() {
 }
 
 #[tokio::test]
-async fn transactions_other_databases_and_passwords_are_refused_and_change_nothing() {
+async fn redis_transactions_database_selection_and_auth_are_refused_and_change_nothing() {
     let cluster = Cluster::start().await;
     let mut client = cluster.connect(0).await.unwrap();
     for end in ["EXEC", "DISCARD"] {
@@ -80,7 +81,7 @@ async fn transactions_other_databases_and_passwords_are_refused_and_change_nothi
 }
 
 #[tokio::test]
-async fn actors_from_a_forged_token_are_not_stored_in_the_record() {
+async fn made_up_actors_in_a_clients_version_vector_are_not_stored() {
     let cluster = Cluster::start().await;
     let mut client = cluster.connect(0).await.unwrap();
     let token = |actors| -> VectorClock {

@@ -25,8 +25,8 @@ async fn read_frame(stream: &mut TcpStream) -> io::Result<Vec<u8>> {
     Ok(frame)
 }
 
-/// Connects to `address`, and performs a handshake that says that we expect the node `name` of the
-/// cluster `id` there.
+/// Connects to `address`, and performs the handshake. The handshake tells the peer that we expect
+/// it to be the node `name` in the cluster `id`.
 async fn open(address: &str, id: u64, name: &str) -> TcpStream {
     let mut stream = TcpStream::connect(address).await.unwrap();
     let protocol = stream.read_u32().await.unwrap();
@@ -78,7 +78,7 @@ async fn a_future_dated_record_is_refused_and_does_not_block_writes() {
 }
 
 #[tokio::test]
-async fn a_replica_refuses_a_request_with_the_wrong_cluster_node_name_or_membership_version() {
+async fn a_replica_refuses_a_wrong_cluster_id_or_node_name_or_membership_version() {
     let cluster = Cluster::start_with(&["--nodes", "3"]).await;
     let node = cluster.nodes().await[0]["node"].as_str().unwrap().to_owned();
     let id = id_of(&cluster).await;

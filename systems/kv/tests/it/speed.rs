@@ -18,8 +18,8 @@ struct Speed {
     rate: f64,
 }
 
-/// Runs the same command from many clients for some seconds. `@` is a placeholder for a random
-/// number.
+/// Runs the same command from many clients for 4 seconds. Each `@` in `command` is replaced with a
+/// random number.
 async fn measure(addresses: &[String], command: &str) -> Speed {
     let start = Instant::now();
     let clients = (0..CLIENTS).map(async |client| {

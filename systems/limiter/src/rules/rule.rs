@@ -133,7 +133,7 @@ impl Rule {
     }
 
     /// Returns whether this rule handles every request that `other` applies to. If so, and this
-    /// rule comes first, `other` is unreachable with `first_match`.
+    /// rule comes first, `other` is unreachable in a rule set with `order = "first_match"`.
     pub(super) fn covers(&self, other: &Self) -> bool {
         let can_skip = self.missing == MissingKey::Skip && !self.key.is_all();
         let has_method = |method: &String| self.has_method(method);

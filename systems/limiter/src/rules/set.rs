@@ -6,8 +6,8 @@ use super::request::{ForwardedRequest, RuleRequest};
 use super::rule::Rule;
 use super::verdict::Refusal;
 
-/// The maximum number of keys that one request can have in one rule. This limits the memory and the
-/// Redis calls that an ambiguous path can cause.
+/// The maximum number of keys under which one rule can count one request. An ambiguous path can
+/// yield a key for each way to interpret it, so this limits the memory use and the Redis calls.
 const MAX_KEYS_PER_RULE: usize = 8;
 
 /// A rule's index, and a key under which that rule counts a request.
@@ -224,16 +224,16 @@ impl RuleSet {
             }
 
             matches.refusal = matches.refusal.or(added.err());
-            // If `path` is `None`, a rule whose key is a path segment counts the request under an
-            // empty segment instead of the real one. Refuse the request, because it would otherwise
-            // evade the limit for the real segment.
+            // `path` is `None` if the path is too ambiguous to match. A rule whose key is a path
+            // segment then counts the request under an empty segment. Refuse the request, because
+            // it would otherwise evade the limit for the real segment.
             if path.is_none() && rule.has_segment_key() {
                 matches.refusal = Some(Refusal::PathAmbiguous);
             }
 
-            // Stop only if the rule matches for certain. If the rule matches only on some servers,
-            // a stricter server would route the request elsewhere, so the later rules must count
-            // the request too.
+            // Stop only if the rule matches for certain. For example, `/HEALTH` matches `/health`
+            // only on servers that ignore case. Other servers route the request elsewhere, so the
+            // later rules must count it too.
             if self.order == RuleOrder::FirstMatch && certainty == Match::Certain {
                 break;
             }

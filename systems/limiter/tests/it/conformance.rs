@@ -11,8 +11,8 @@ use testing::ensure;
 
 use crate::node::PROGRAM;
 
-/// An example of each command. `QUIT` and `MULTI` are left out, because they only close the
-/// connection.
+/// An example of each command. `QUIT` and `MULTI` are left out, because the server closes the
+/// connection after them.
 const COMMANDS: [&str; 9] = [
     "CL.THROTTLE {unique}{text} 4 5 86400",
     "CL.THROTTLE popular 4 5 60",
@@ -48,8 +48,9 @@ impl System for Limiter {
     fn describe(&self) -> Description {
         Description::new(PROGRAM, env!("CARGO_MANIFEST_DIR"), 7300)
             .port("--resp", 7310)
-            // Trust the suite's attackers too, or the limiter would simply reject them. Use a long
-            // Redis timeout, so that a busy machine does not look like an outage.
+            // Trust all loopback addresses, or the limiter would simply reject the clients with
+            // which the suite simulates attacks. Use a long Redis timeout, so that a busy machine
+            // does not look like an outage.
             .options(&["--trust", "127.0.0.0/8", "--redis-timeout", "5s"])
             .depends_on(Dependency::Redis, self.redis_metric)
             .routes(conformance::monitoring_routes())

@@ -53,8 +53,9 @@ async fn no_request_evades_the_rate_limit_behind_caddy_with_the_example_caddyfil
 
 #[tokio::test]
 async fn no_request_evades_the_rate_limit_behind_nginx_with_the_example_config() {
-    // Expect 400 for the path `/a<b`. That status comes from the service, because nginx would
-    // respond with 429 or 500 if the limiter had rejected the path.
+    // Expect 400 for the path `/a<b`. That status shows that the request passed the limiter and
+    // reached the service behind nginx. If the limiter had rejected the path, nginx would respond
+    // with 429 or 500.
     cannot_be_evaded(NGINX, &nginx_conf(), 400).await;
 }
 

@@ -83,7 +83,7 @@ async fn a_key_keeps_its_count_when_its_limit_changes() {
 }
 
 #[tokio::test]
-async fn malformed_commands_get_an_error_and_count_nothing() {
+async fn malformed_commands_get_an_error_and_do_not_count_toward_the_rate_limit() {
     let node = Node::start(EXAMPLE_RULES, "").await;
 
     for (arguments, expected) in [

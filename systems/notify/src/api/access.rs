@@ -8,7 +8,7 @@ use crate::app::App;
 use crate::error::{Result, unknown};
 use crate::user::UserName;
 
-/// Checks that an account may send to a user. Does not query whether the user exists.
+/// Checks that an account may send notifications to a user. Does not query whether the user exists.
 pub(super) fn recipient(account: &Account, name: &str) -> Result<UserName> {
     if !account.acts_for(name) {
         return Err(forbidden("Only services and operators act for other users."));
@@ -25,8 +25,8 @@ pub(super) async fn settings_of(app: &App, account: &Account, name: &str) -> Res
     Ok(user)
 }
 
-/// Checks that an account may read the messages of a user. Services are not allowed to, because
-/// they would see what other services have sent.
+/// Checks that an account may read a user's messages. A service account may not read other users'
+/// messages, because it would see what other services have sent.
 pub(super) async fn messages_of(app: &App, account: &Account, name: &str) -> Result<UserName> {
     if account.role != Role::Operator && account.name != name {
         return Err(forbidden("Only operators read the messages of other users."));

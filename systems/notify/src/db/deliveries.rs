@@ -73,7 +73,7 @@ pub(crate) struct Ending {
     id: DeliveryId,
     pub(crate) state: State,
     provider: Option<String>,
-    /// Whether the delivery has used a token of the push rate limit.
+    /// Whether the delivery has counted against its recipient's rate limit for push messages.
     is_counted: bool,
 }
 
@@ -234,7 +234,8 @@ pub(crate) async fn has_held(db: &Db, user: &UserName) -> Result<bool> {
     .await
 }
 
-/// Requeues up to `count` held deliveries of a user, and returns them.
+/// Requeues up to `count` of a user's deliveries that were held back for quiet hours, and returns
+/// them.
 pub(crate) async fn release(tx: &mut Tx, user: &UserName, count: u32) -> Result<Vec<Delivery>> {
     tx.all(sql!(
         "update deliveries set state = 'queued'

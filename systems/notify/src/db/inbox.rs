@@ -35,8 +35,8 @@ pub(crate) async fn add(tx: &mut Tx, id: &DeliveryId, seq: Seq) -> Result<()> {
     tx.execute(update).await.map(drop)
 }
 
-/// Returns a sequence number that is at least that of every committed message of `users`, and makes
-/// sure that all their future messages get higher numbers.
+/// Returns a sequence number that separates the past and future messages of `users`. Their
+/// committed messages have at most this number, and their future messages get higher numbers.
 ///
 /// To do so, it raises each user's `closed_seq`. That update waits for the transactions that have
 /// already taken a number, and forces later transactions to take a higher number.

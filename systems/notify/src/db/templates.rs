@@ -27,8 +27,9 @@ impl FromRow for Route {
     }
 }
 
-/// Returns the channels through which an event of type `kind` reaches `user`, with each channel's
-/// template and mode, in one round trip. The result is empty for an unknown type.
+/// Returns the channels through which an event of type `kind` reaches `user`, in one round trip.
+/// Each channel comes with its template and the user's preference (`Now`, `Digest`, or `Off`). The
+/// result is empty for an unknown type.
 pub(crate) async fn routes(db: &Db, kind: &EventType, user: &UserName) -> Result<Vec<Route>> {
     db.all(sql!(
         "select t.channel, t.title, t.text,

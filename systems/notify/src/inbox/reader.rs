@@ -42,8 +42,9 @@ impl Reader {
             let Some(page) = place.next_page(&self.db).await? else {
                 return Ok((Vec::new(), true));
             };
-            // If this page is full, return nothing beyond its last message, from any inbox. This
-            // inbox may have more messages that must come before the later ones from other inboxes.
+            // If this page is full, its inbox may have more messages, which could sort before
+            // messages that we have read from other inboxes. So return nothing beyond this page's
+            // last message, from any inbox.
             if let Some((last, _)) = page.messages.last().filter(|_| page.is_full) {
                 end = end.min((last.seq, index));
             }
@@ -113,9 +114,9 @@ impl Place {
         let is_full = rows.len() == PAGE as usize;
         let mut rows = rows.into_iter();
 
-        // The page should start with the message that the cursor points to. If a failover has lost
-        // that message, new messages may have the same or a lower sequence number, so find the
-        // position again by timestamp.
+        // The page should start with the message that the cursor points to. If a database failover
+        // has lost that message, new messages may have the same or a lower sequence number, so find
+        // the position again by timestamp.
         if let Some(cursor) = self.cursor
             && rows.next().is_none_or(|(first, _)| first != cursor)
         {

@@ -1,4 +1,5 @@
-//! Signatures as in the Standard Webhooks specification, for webhooks and for callbacks.
+//! Signatures as in the Standard Webhooks specification, for the webhooks that we send and for the
+//! status callbacks that providers send to us.
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use common::time::now;

@@ -115,7 +115,8 @@ async fn a_user_can_neither_send_service_events_nor_read_sms_and_mail_content() 
     let readable = deliveries.filter(|it| it["text"] != "" || it["title"] != "");
     assert_eq!(readable.map(|it| &it["channel"]).collect::<Vec<_>>(), ["push", "app"]);
 
-    // A digest that ends up in the user's inbox must not reveal the secret code from an SMS either.
+    // Put an SMS with a secret code into a digest. The user can read the digest in the inbox, so
+    // the digest must not reveal the code.
     system.prefer("code", "sms", "digest").await;
     system.prefer("digest", "mail", "off").await;
     system

@@ -30,7 +30,7 @@ async fn report(system: &System, provider: &Receiver, state: &str) -> u16 {
 }
 
 #[tokio::test]
-async fn a_failure_callback_neither_cancels_a_retry_nor_overrides_another_provider() {
+async fn a_failure_callback_neither_cancels_a_retry_nor_undoes_another_providers_success() {
     let first = Receiver::start(Behavior::LosesAnswer).await;
     let second = Receiver::start(Behavior::Status(500)).await;
     let providers = first.provider("sms", "") + &second.provider("sms", "");

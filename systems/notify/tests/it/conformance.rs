@@ -28,9 +28,9 @@ impl System for Notify {
         let mut description = Description::new(PROGRAM, env!("CARGO_MANIFEST_DIR"), 7400)
             .env(accounts::ENV.0, accounts::ENV.1)
             // Raise the event limit, because `probe` sends more events than the default allows.
-            // `quota` is the number of bytes that an attacker and the probe may store together. It
-            // assumes that each event stores up to 4 KiB for each of two channels, or less for each
-            // of four.
+            // `quota` is the number of bytes that the suite's attacking client and `probe` may
+            // store together. It allows for events that store up to 4 KiB per channel on two
+            // channels, or less per channel on four.
             .options(&["--events-per-hour", "200"])
             .quota(4_000_000)
             // A query can wait 10 s for a connection and then run for 5 s, and a request times out

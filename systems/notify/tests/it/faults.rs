@@ -85,7 +85,7 @@ async fn no_message_is_lost_or_stalled_when_the_clock_jumps_by_a_year() {
 }
 
 #[tokio::test]
-async fn after_a_restore_messages_are_resent_with_the_same_ids_and_readers_resume() {
+async fn restoring_a_backup_keeps_the_ids_of_resent_messages_and_does_not_break_inbox_cursors() {
     let receiver = Receiver::start(Behavior::Status(429)).await;
     let providers = format!("{PATIENT}{}", receiver.provider("sms", ""));
     let mut system = System::start_one(Data::local(), &providers, &[]).await;

@@ -31,15 +31,17 @@ const FAULTS: [Behavior; 12] = [
     Behavior::Resets,
 ];
 
-/// The breaker configurations to choose from. Each stays open for an hour, so if Eve tripped a
-/// breaker, the other users' messages would never arrive.
+/// The breaker configurations to choose from. The providers misbehave only for one recipient, Eve,
+/// which must not open a breaker. If a breaker did open, it would stay open for an hour, and hold
+/// up the other users' messages.
 const BREAKERS: [&str; 3] = [
     "breaker = { consecutive_failures = 2, open_for = '1h' }",
     "breaker = { failure_rate = 0.5, min_calls = 4, open_for = '1h' }",
     "breaker = { min_calls = 2, open_for = '1h' }",
 ];
 
-/// The number of messages to Eve, which is more than one node has workers for a queue.
+/// The number of messages to Eve, the recipient for whom the providers misbehave. That is enough to
+/// occupy all of a node's workers for one queue.
 const FLOOD: usize = 50;
 
 /// The number of messages to the other users.
@@ -49,7 +51,8 @@ const OTHERS: usize = 9;
 struct Case {
     channel: &'static str,
     priority: u8,
-    /// How each provider misbehaves for Eve.
+    /// How each provider misbehaves when it gets a message for the user Eve. It works for all other
+    /// users.
     faults: Vec<Behavior>,
     receivers: Vec<Receiver>,
     providers: String,
@@ -113,8 +116,8 @@ async fn play(cases: &[Case]) {
     let others = system.add_users(3).await;
     system.add_user("eve").await;
 
-    // Send to Eve first, so that no successful calls for other users help to keep the breaker
-    // closed.
+    // The providers misbehave only for Eve. Send her messages first, so that the breakers must stay
+    // closed without the help of successful calls for other users.
     for Case { channel, priority, receivers, .. } in cases {
         system.send_to(&["eve".to_owned()], channel, *priority, 0..FLOOD).await;
         receivers[0].wait_for_calls(1).await;

@@ -123,7 +123,7 @@ async fn a_flaky_sole_provider_is_retried_until_all_messages_are_sent() {
 }
 
 #[tokio::test]
-async fn a_provider_gets_no_more_than_its_concurrency_and_its_rate_limit() {
+async fn calls_to_a_provider_stay_within_its_concurrency_limit_and_rate_limit() {
     let hanging = Receiver::start(Behavior::Hangs).await;
     let limited = Receiver::start(Behavior::Works).await;
     let providers = hanging.provider("sms", "concurrency = 3")
@@ -143,7 +143,7 @@ async fn a_provider_gets_no_more_than_its_concurrency_and_its_rate_limit() {
 }
 
 #[tokio::test]
-async fn a_provider_that_declined_is_not_called_again_while_waiting_for_a_slow_one() {
+async fn a_message_waiting_for_a_rate_limited_provider_is_not_resent_to_one_that_refused_it() {
     let first = Receiver::start(Behavior::Status(429)).await;
     let slow = Receiver::start(Behavior::Works).await;
     let providers =

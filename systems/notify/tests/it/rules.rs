@@ -76,7 +76,7 @@ async fn each_push_message_over_the_limit_of_five_appears_once_in_a_digest() {
 }
 
 #[tokio::test]
-async fn the_push_limit_counts_earlier_messages_that_the_limiter_has_lost() {
+async fn the_push_limit_counts_earlier_deliveries_that_only_the_database_knows_about() {
     let (system, receiver) = start(&[]).await;
     let earlier = sql!(
         "with numbers(n) as (values (1), (2), (3), (4))
@@ -200,7 +200,7 @@ async fn quiet_hours_hold_all_but_urgent_and_in_app_messages() {
 }
 
 #[tokio::test]
-async fn quiet_hours_end_on_time_when_the_clocks_change() {
+async fn quiet_hours_end_on_time_across_daylight_saving_changes() {
     let Some(clock) = FakeClock::new("+0") else { return };
     let set = |time: &str| {
         let offset = time.parse::<Timestamp>().unwrap().duration_since(Timestamp::now());
@@ -234,9 +234,9 @@ async fn removing_quiet_hours_just_as_a_message_is_being_held_still_sends_the_me
     let receiver = Receiver::start(Behavior::Works).await;
     let system = System::start_one(Data::local(), &receiver.for_all_channels(), &[]).await;
     begin_quiet_hours(&system).await;
-    // The trigger simulates a request that removes the quiet hours after the system has decided to
-    // hold the delivery, but before it has stored the state `held`. The job that such a request
-    // enqueues to release held deliveries would find none.
+    // The trigger simulates a race. A request removes the quiet hours after the service has decided
+    // to hold the delivery, but before the state `held` is stored. That request's job for releasing
+    // held deliveries would then miss this delivery.
     let race = sql!(
         "create trigger race before update on deliveries when new.state = 'held'
          begin update users set zone = null; end"

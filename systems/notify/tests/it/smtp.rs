@@ -87,7 +87,7 @@ async fn a_mail_is_not_resent_when_the_server_confirms_it_slowly() {
 }
 
 #[tokio::test]
-async fn a_server_that_never_greets_times_out_and_the_next_one_is_used() {
+async fn an_smtp_server_that_sends_no_greeting_times_out_and_the_next_server_is_used() {
     let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let (relay, texts) = start_server("").await;
     let providers = provider("silent", &silent, "timeout = '100ms'") + &relay;
@@ -98,7 +98,7 @@ async fn a_server_that_never_greets_times_out_and_the_next_one_is_used() {
 }
 
 #[tokio::test]
-async fn bounced_mail_is_final_rejected_mail_is_dead_lettered_and_deferred_mail_is_retried() {
+async fn the_smtp_reply_decides_whether_a_mail_bounces_is_dead_lettered_or_is_retried() {
     let (relay, texts) = start_server("").await;
     let system = System::start(&format!("attempts = 3\nbackoff = '1ms'\n{relay}"), &[]).await;
 

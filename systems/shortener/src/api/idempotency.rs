@@ -36,9 +36,9 @@ pub(super) fn layer(app: &App) -> IdempotencyLayer {
         .max_response(MAX_RESPONSE)
 }
 
-/// Chooses `Commit::Explicit` for a request with an idempotency key. With a separate commit step,
-/// an earlier error proves that the link was not stored, so the client can retry with the same key.
-/// Without that proof, the key would stay blocked for a day.
+/// Chooses `Commit::Explicit` for a request with an idempotency key. The commit is then a separate
+/// step, so an error before that step proves that the link was not stored, and the client can retry
+/// with the same key. Without that proof, the key would stay blocked for a day.
 pub(super) fn commit_for(request: &HeaderMap) -> Commit {
     if request.contains_key("idempotency-key") { Commit::Explicit } else { Commit::Implicit }
 }

@@ -23,7 +23,7 @@ db::id!(
 
 pub(crate) struct Click {
     id: ClickId,
-    /// The id of the link, or of an [orphan](crate::orphan).
+    /// The id of the link or, for a visit that matched no link, of an [orphan](crate::orphan).
     pub(crate) link: LinkId,
     domain: Domain,
     pub(crate) at: i64,
@@ -131,7 +131,8 @@ pub(crate) async fn time_after_newest(
     db.optional(query).await
 }
 
-/// Deletes up to `limit` clicks that are not newer than `until`, and returns their number.
+/// Deletes up to `limit` clicks from the time `until` or earlier, and returns how many were
+/// deleted.
 pub(crate) async fn delete(db: &Db, source: &Source, until: i64, limit: u64) -> Result<u64> {
     let mut query = sql!("delete from clicks where id in (select id from clicks");
     query.push(source.condition());

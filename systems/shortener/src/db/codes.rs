@@ -10,8 +10,9 @@ use super::Result;
 /// there is no secret yet, the first node to get here stores its `proposal` as the secret.
 pub(crate) async fn secret(db: &Db, proposal: &str) -> Result<String> {
     // Each secret is stored with its epoch as the name. Older versions of the shortener stored a
-    // single secret under the name `codes`. We do not reuse that secret, because its database may
-    // have been restored from a backup.
+    // single secret under the name `codes`. We do not reuse that secret: if the database was
+    // restored from a backup, the counter has gone back, and the same secret would generate the
+    // same codes again.
     let epoch = db.identity().epoch;
 
     // Try a read before writing, so that a node can still start when the disk is full.
@@ -29,7 +30,7 @@ pub(crate) async fn secret(db: &Db, proposal: &str) -> Result<String> {
     db.one(select()).await
 }
 
-/// Reserves the next `count` numbers.
+/// Reserves the next `count` values of the counter from which codes are made.
 pub(crate) async fn reserve(db: Db, count: u64) -> Result<Range<u64>> {
     let reserve = sql!(
         "insert into ranges(name, next) values ('urls', :count)

@@ -16,7 +16,7 @@ fn shlinks_web_interface_creates_edits_and_deletes_a_link() {
 }
 
 #[test]
-fn over_plain_http_the_team_can_manage_links_but_cross_site_requests_cannot() {
+fn over_plain_http_browser_users_can_manage_links_but_cross_site_requests_cannot() {
     let node = Program::start(PROGRAM, &Data::new(), &["--api-key", "secret", "--limit", "2/h"]);
     client("shortener-team.mjs", &[&node.url(""), "secret"]);
 }

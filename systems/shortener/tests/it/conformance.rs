@@ -48,7 +48,8 @@ impl System for Shortener {
         description
     }
 
-    /// Creates a link with a tag and a visit.
+    /// Creates a tagged link and visits it, so that the routes' example requests have data to refer
+    /// to. An operator also gets the API key.
     async fn sign_up(&self, client: &mut Client, role: Role) -> Result {
         let mut team = client.clone();
         team.authenticate("x-api-key", KEY);
@@ -82,8 +83,8 @@ impl System for Shortener {
         Ok(())
     }
 
-    /// Simulates a revoked key with one that the nodes do not have, because the API key is a
-    /// command-line option and cannot be revoked at run time.
+    /// Simulates a revoked API key by sending a key that the nodes do not know. The real key is a
+    /// command-line option, so it cannot be revoked at run time.
     async fn revoke(&self, mut client: Client) -> Result<Vec<Client>> {
         client.authenticate("x-api-key", "the-former-key");
         Ok(vec![client])
@@ -147,8 +148,8 @@ fn team_routes() -> Vec<Route> {
 
     let mut routes = Vec::from(requests.map(Route::operator));
     routes.push(Route::operator("GET /rest/v3/mercure-info").status(501));
-    // The team's API key has no storage quota, so allow as many bytes as the rate limit lets the
-    // team store during an attack.
+    // The team's API key has no storage quota. So let the suite's simulated attack store as many
+    // bytes as the rate limit allows.
     let create = Request::new("POST /rest/v3/short-urls").json(&link);
     routes.push(Route::operator(create).quota(50_000_000));
     routes

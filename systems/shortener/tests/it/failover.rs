@@ -32,7 +32,8 @@ async fn leading_to(node: &Program, codes: &[String], user: &str) -> usize {
     count
 }
 
-/// Lets Eve create links, and returns how many of the lost codes then redirect to her URL.
+/// Creates links for a second user, Eve. Returns how many of the `lost` codes were reused for her
+/// links, and so redirect to her URL.
 async fn misdirected(node: &Program, lost: &[String]) -> usize {
     create_links(node, "eve").await;
     leading_to(node, lost, "eve").await
@@ -95,8 +96,9 @@ async fn upgrading_a_database_or_its_backup_keeps_links_and_reuses_no_code() {
     }
 }
 
-/// Resets the counter, so that the next node generates the earlier codes again. Chance collisions
-/// between the codes of different secrets are too rare to test.
+/// Resets the counter, so that the next node generates codes that are already in use. In
+/// production, codes from different secrets can collide by chance, but too rarely for a test to
+/// wait for that.
 async fn force_collisions(data: &Data) {
     database(data).await.execute(sql!("delete from ranges")).await.unwrap();
 }

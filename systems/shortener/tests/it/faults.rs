@@ -85,8 +85,8 @@ async fn with_redis_other_nodes_see_a_new_or_deleted_alias_before_the_cache_ttl_
 
 #[tokio::test]
 async fn a_generated_code_that_an_alias_has_taken_is_skipped() {
-    // Codes depend on the database's secret, so find out the next code by starting a node on a copy
-    // of the database.
+    // The test needs to know the next generated short code. Codes depend on the database's secret,
+    // so get that code from a node that runs on a copy of the database.
     let data = Data::new();
     if data.postgres().is_some() {
         return testing::skip("only with SQLite");

@@ -62,7 +62,7 @@ async fn an_expired_link_returns_410_and_reusing_its_code_needs_the_api_key() {
 }
 
 #[tokio::test]
-async fn query_parameters_are_forwarded_but_never_override_the_targets_own() {
+async fn query_parameters_are_forwarded_but_never_override_parameters_of_the_target_url() {
     let node = start(&Data::new(), &[]);
     let pay = code(&node, example("?sign=a%20b&pay_to=alice#top")).await;
 

@@ -84,7 +84,7 @@ async fn old_click_details_are_deleted_and_old_counts_are_rolled_up() {
 }
 
 #[tokio::test]
-async fn max_public_links_holds_after_a_restart_and_exempts_the_team() {
+async fn the_cap_on_anonymous_links_survives_a_restart_and_exempts_requests_with_the_api_key() {
     let data = Data::new();
     let options = ["--api-key", "secret", "--max-public-links", "2"];
     let create = async |node: &Program| shorten(node, example("")).await.status().as_u16();

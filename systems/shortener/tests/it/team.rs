@@ -8,8 +8,8 @@ use crate::{PROGRAM, api, client, example, open, shorten, start};
 
 #[tokio::test]
 async fn a_private_service_needs_the_api_key_for_new_links_and_statistics_but_not_redirects() {
-    // Allow only one link per hour. The limit does not apply to requests with the API key, so they
-    // can still create two links from the stranger's address.
+    // Allow only one link per hour. Requests with the API key are exempt from this limit, so the
+    // test can still create two links from the same address.
     let options = ["--private", "--api-key", "secret", "--limit", "1/h"];
     let node = Program::start(PROGRAM, &Data::new(), &options);
     assert_eq!(shorten(&node, example("")).await.status(), 401);
@@ -74,7 +74,7 @@ async fn anonymous_users_cannot_take_over_an_expired_api_link_or_see_its_target(
 }
 
 #[tokio::test]
-async fn alias_uniqueness_and_visit_limits_hold_across_nodes_and_bot_visits_count() {
+async fn aliases_stay_unique_across_nodes_and_even_bots_cannot_exceed_a_visit_limit() {
     let data = Data::new();
     let nodes = [(); 2].map(|()| start(&data, &["--api-key", "secret"]));
     let link = json!({ "longUrl": "https://example.com/", "customSlug": "gift", "maxVisits": 3 });
@@ -118,7 +118,7 @@ async fn rest_api_responses_are_json_even_for_unknown_paths_and_invalid_requests
 }
 
 #[tokio::test]
-async fn find_if_exists_skips_anonymous_links_and_anonymous_users_cannot_undo_an_api_expiry() {
+async fn the_api_never_reuses_an_anonymous_link_and_can_expire_such_a_link_for_good() {
     let node = start(&Data::new(), &["--api-key", "secret"]);
     let bait = json!({ "url": "https://example.com/", "alias": "bait", "expires_in": 3600 });
     assert_eq!(shorten(&node, bait.clone()).await.status(), 201);

@@ -9,12 +9,12 @@ use http::request::Parts;
 use voussoir::breaker::Bulkhead;
 use voussoir::tower::{BulkheadLayer, TimeoutLayer};
 
-/// The number of clients that can each run their maximum number of concurrent requests at the same
-/// time. Further requests would only wait for the CPU or the database.
+/// The bulkhead has enough permits for this many clients to run `--client-requests` requests each.
+/// Further requests would only wait for the CPU or the database.
 const CLIENTS: u32 = 32;
 
-/// The length of the bulkhead's queue. Even short requests need a place in the queue if they arrive
-/// at the same moment, so it has room for as many requests as the server keeps open by default.
+/// The length of the bulkhead's queue. Even short requests have to queue if many arrive at once, so
+/// the queue has room for as many requests as the server keeps open by default.
 const QUEUE: u32 = 4096;
 
 /// How long a request waits for a permit. It is long enough to outlast a disk stall. After a longer

@@ -74,7 +74,8 @@ async fn unblock(app: State<Arc<App>>, text: String) -> Answer {
     finish(&app, db::blocks::remove(&app.db, block).await?).await
 }
 
-/// Erases a phrase. With `?user`, erases the searches of a cookie or an address.
+/// Erases the phrase in the request body. With `?user`, the body is a user's cookie or IP address
+/// instead, and that user's searches are erased.
 async fn erase(app: State<Arc<App>>, RawQuery(kind): RawQuery, text: String) -> Answer {
     let text = not_empty(&text)?;
     let is_changed = match kind.as_deref() {

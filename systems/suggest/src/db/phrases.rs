@@ -22,8 +22,8 @@ const PAGE: u32 = 250;
 pub(crate) struct PhraseTotal {
     pub(crate) text: String,
     pub(crate) total: u64,
-    /// The version in the `state` table, which identifies the operator's latest command, at the
-    /// time when this total was read.
+    /// The version in the `state` table when this total was read. It identifies the operator's
+    /// latest command, so a total that predates a command to erase the phrase can be ignored.
     pub(crate) version: Version,
 }
 
@@ -55,8 +55,8 @@ pub(crate) async fn lock(tx: &mut Tx, phrase: PhraseId) -> Result<()> {
     tx.lock(&format!("phrase {phrase}")).await
 }
 
-/// Adds a search to its phrase's total, and returns the new total. Does nothing and returns `None`
-/// if the phrase is not public and still has fewer than `min_users` users.
+/// Adds a search to its phrase's total, and returns the new total. A phrase becomes public once
+/// `min_users` users have searched for it. Until then, this does nothing and returns `None`.
 pub(crate) async fn publish(
     tx: &mut Tx,
     search: &Search,
@@ -90,7 +90,7 @@ pub(crate) async fn changed(db: &Db, since: i64) -> Result<Vec<PhraseTotal>> {
 }
 
 /// Returns a page of phrases in the order of their ids, starting at the id `first`. Each phrase
-/// comes with the weight of its searches per hour.
+/// comes with the total weight of its searches in each hour.
 pub(crate) async fn popularity(db: &Db, first: PhraseId) -> Result<Vec<Popularity>> {
     let select = sql!(
         "select page.phrase, text, total, hour,

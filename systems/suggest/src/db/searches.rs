@@ -61,8 +61,8 @@ impl RowKey {
 /// phrase in this hour.
 pub(crate) async fn insert(tx: &mut Tx, search: &Search) -> Result<bool> {
     let Search { phrase, form, cookie, address, picked } = search;
-    // `:picked <> 0` converts the parameter, because a `bool` is sent as a number, but the column
-    // is a `boolean`.
+    // A `bool` parameter is sent as a number, but the `picked` column is a `boolean`, so convert
+    // the parameter with `:picked <> 0`.
     let insert = sql!(
         "insert into searches(phrase, form, cookie, address, picked, hour)
          values (:phrase, :form, :cookie, :address, :picked <> 0, now_ms() / :hour)
@@ -141,7 +141,7 @@ pub(crate) async fn delete_oldest(tx: &mut Tx, last: RowKey, limit: u64) -> Resu
     .await
 }
 
-/// Deletes up to [`BATCH`] searches of a phrase, and returns their number.
+/// Deletes up to [`BATCH`] searches for a phrase, and returns how many were deleted.
 pub(crate) async fn delete_some_of_phrase(tx: &mut Tx, phrase: PhraseId) -> Result<u64> {
     tx.execute(sql!(
         "delete from searches where (phrase, address, hour) in

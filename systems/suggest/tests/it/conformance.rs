@@ -12,8 +12,8 @@ use testing::ensure;
 
 use crate::{KEY, PROGRAM};
 
-/// How long the probe waits for a phrase to reach another node. Even after a slow commit, a node
-/// finds it within 5 s.
+/// How long the probe waits for a phrase to reach another node. This leaves a margin, since a node
+/// finds a new phrase within 5 s even after a slow commit.
 const PROPAGATION: Duration = Duration::from_secs(15);
 
 #[test]
@@ -31,8 +31,9 @@ struct Suggest;
 impl System for Suggest {
     fn describe(&self) -> Description {
         let mut description = Description::new(PROGRAM, env!("CARGO_MANIFEST_DIR"), 7200)
-            // With `--min-users 1`, a single attacker can publish phrases, and the probe sees the
-            // phrase that it has searched for.
+            // With `--min-users 1`, one user's search is enough for a phrase to be suggested. An
+            // attacker can then publish phrases alone, and `probe` gets its own phrase back as a
+            // suggestion.
             .options(&["--api-key", KEY, "--min-users", "1"])
             // A query can wait 10 s for a connection and then run for 5 s, and the HTTP server
             // times out after 30 s. Use a deadline between 15 s and 30 s, so that a statement

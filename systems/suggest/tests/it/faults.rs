@@ -127,9 +127,10 @@ async fn the_results_page_and_suggestions_work_while_the_database_is_locked() {
     assert_eq!(suggest(&node, "syst").await[0], "system design");
 }
 
-/// Simulates a slow commit with a row whose timestamp is 5 s in the past.
+/// Nodes poll for phrases by their `changed_at` time, so they could miss a row that commits long
+/// after that time. The test simulates this by inserting a row whose timestamp is 5 s in the past.
 #[tokio::test]
-async fn a_node_learns_a_phrase_whose_commit_was_slow() {
+async fn polling_finds_a_new_phrase_even_if_its_transaction_committed_late() {
     let data = Data::new();
     let node = start(&data, &[]);
 

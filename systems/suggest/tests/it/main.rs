@@ -79,7 +79,8 @@ async fn searches(data: &Data) -> i64 {
 }
 
 /// Inserts `count` searches by different users in the current hour. The phrase ids are spread over
-/// the whole `i64` range. Each phrase is searched for only once, so it is not public.
+/// the whole `i64` range. Each phrase is searched for only once, which is too rare for it to be
+/// suggested.
 async fn add_rare_searches(data: &Data, count: i64) {
     let insert = sql!(
         "with recursive numbers(n) as

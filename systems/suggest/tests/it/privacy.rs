@@ -170,7 +170,7 @@ async fn new_and_blocked_phrases_reach_all_nodes() {
 
 #[cfg(unix)]
 #[tokio::test]
-async fn the_key_file_is_readable_only_by_its_owner() {
+async fn the_api_key_file_is_readable_only_by_its_owner() {
     use std::os::unix::fs::PermissionsExt;
 
     let data = Data::new();

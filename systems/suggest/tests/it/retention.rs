@@ -9,7 +9,7 @@ use crate::{
 };
 
 #[tokio::test]
-async fn the_search_limit_of_an_address_applies_across_cookies_and_routes() {
+async fn changing_the_cookie_or_route_does_not_bypass_the_search_limit_per_ip_address() {
     let data = Data::new();
     let node = start(&data, &["--limit", "3/day"]);
     let client = Client::new();
@@ -30,7 +30,7 @@ async fn the_search_limit_of_an_address_applies_across_cookies_and_routes() {
 /// Nearly all searches are from the same hour, so the test fails if the deletion of old searches
 /// can only remove whole hours.
 #[tokio::test]
-async fn two_nodes_keep_exactly_the_newest_searches_and_only_their_phrases() {
+async fn two_nodes_delete_searches_beyond_the_limit_and_erase_phrases_left_unused() {
     let data = Data::new();
     let first = start(&data, &[]);
     let db = database(&data).await;
@@ -54,7 +54,7 @@ async fn two_nodes_keep_exactly_the_newest_searches_and_only_their_phrases() {
 /// The test restarts the node to make it delete old searches. It uses SQLite, because the fake
 /// clock would not affect PostgreSQL's time.
 #[tokio::test]
-async fn a_wrong_clock_deletes_at_most_a_tenth_of_the_searches_daily_and_boosts_no_phrase() {
+async fn a_clock_set_far_ahead_neither_wipes_the_stored_searches_nor_distorts_the_ranking() {
     let Some(clock) = FakeClock::new("+0") else { return };
     let data = Data::local();
     let mut node = clock.start(PROGRAM, &data, &OPTIONS);

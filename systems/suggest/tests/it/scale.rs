@@ -39,7 +39,8 @@ fn typed(text: &str) -> impl Fn(usize) -> String + use<> {
     }
 }
 
-/// Prints the measurements that the README refers to. Set `WORDS` to use another file of phrases:
+/// Prints the measurements that the README refers to. To use another file of phrases, set the
+/// environment variable `WORDS` to its path. Run the test with:
 ///
 /// ```sh
 /// VOUSSOIR_LONG=1 cargo test --release -p suggest --test suggest scale -- --nocapture --test-threads 1
@@ -76,7 +77,8 @@ async fn no_completion_request_fails_while_the_index_is_rebuilt_every_second() {
     let (swapped, ()) = tokio::join!(completions, changes);
     println!("completions with a new index each second: {swapped}");
 
-    // Turn the digits into letters, because a search with six digits would not be stored.
+    // Turn the digits into letters, because the service treats a number with six or more digits as
+    // private, like a phone number, and would not store the search.
     let phrase = |number: usize| {
         number.to_string().bytes().map(|digit| char::from(digit - b'0' + b'a')).collect()
     };

@@ -1,5 +1,5 @@
-//! The test scenario (scene) for access control. It tries each route anonymously, with another
-//! user's ids, and with revoked credentials.
+//! The conformance test for access control. It tries each route anonymously, with another user's
+//! ids, and with revoked credentials.
 
 use std::time::Duration;
 

@@ -49,8 +49,8 @@ pub struct Client {
 pub(super) struct Exchange {
     pub(super) line: String,
     pub(super) latency: Duration,
-    /// Describes the problem if the server broke a rule that applies even while a fault is
-    /// injected, for example by not responding in time.
+    /// The error message if the server did not respond in time, or sent a 429 or 503 without
+    /// `Retry-After`. Neither is acceptable, even while a fault is injected.
     pub(super) violation: Option<String>,
 }
 

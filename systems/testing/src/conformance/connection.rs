@@ -25,14 +25,14 @@ pub(super) enum Connection {
 
 pub(super) enum Opened {
     Ready(Connection),
-    /// The server has rejected the WebSocket upgrade, or one of the opening messages that precede
-    /// the request.
+    /// The server has rejected the WebSocket upgrade, or a message that is sent before the request,
+    /// such as a login.
     Refused(Response),
 }
 
 impl Connection {
-    /// Prepares a connection for a request, by performing the handshake or upgrade, and sending the
-    /// opening messages.
+    /// Prepares a connection for a request. Performs the handshake or upgrade, and sends any
+    /// messages that must come first, such as a login.
     pub(super) async fn open(stream: TcpStream, message: &Message) -> io::Result<Opened> {
         if message.protocol == Protocol::Http2 {
             return Ok(Opened::Ready(Self::http2(stream, 1 << 20).await?));

@@ -145,8 +145,9 @@ impl<'a> Reader<'a> {
         Ok(())
     }
 
-    /// Replaces the hosts and ports in a script, and starts the servers that it uses. Returns
-    /// `None` if one of these servers is not a dependency in the system's description.
+    /// Replaces the hosts and ports in a script, and starts the servers that the script uses, such
+    /// as PostgreSQL. Returns `None` if the system's `Description` does not list one of these
+    /// servers as a dependency.
     fn substitute(&mut self, script: &str) -> Result<Option<String>> {
         let replace_port = |port| self.address(port).map(|address| address.port());
         let mut script =

@@ -1,5 +1,5 @@
-//! Finds the largest fields that a route accepts, by trying requests. If we took the limits from
-//! the system's `Description`, we would only test those that its author has thought of.
+//! Finds the largest fields that a route accepts, by trying requests. If we took the size limits
+//! from the system's `Description`, we would only test the limits that the author has thought of.
 
 use super::Result;
 use super::client::Client;

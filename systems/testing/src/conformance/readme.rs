@@ -1,6 +1,7 @@
 //! Finds the commands in a README.
 
-/// Commands that run in one shell, or one command that starts the system.
+/// One step of a README: either several commands that run in one shell, or a single command that
+/// runs `cargo` or the program under test.
 #[derive(Debug, PartialEq)]
 pub(super) struct Step {
     pub(super) script: String,

@@ -27,7 +27,7 @@ const RECOVERY: Duration = Duration::from_secs(15);
 /// The time within which `/metrics` must show a fault.
 const VISIBLE: Duration = Duration::from_secs(45);
 
-/// The number of users. To generate load, they all run the probe at the same time once per
+/// The number of users. To generate load, they all run `System::probe` at the same time once per
 /// `PERIOD`, which fills the nodes' connection pools.
 const USERS: usize = 16;
 const PERIOD: Duration = Duration::from_secs(1);
@@ -85,8 +85,8 @@ pub(super) async fn play<S: System>(
     probed.map_err(|error| format!("before the fault, the probe failed: {error}"))?;
 
     let monitor = Monitor::start(deployment, outage.metric).await?;
-    // If a peer fails, pin each user to its own node, because a load balancer would not send users
-    // from a healthy node to the broken one.
+    // If the failing dependency is another node (a peer), keep each user on one node. A load
+    // balancer would not send users from a healthy node to the broken one either.
     let is_peer = outage.dependency == Dependency::Peer;
     let load: Vec<_> =
         users.iter().map(|user| if is_peer { user.pinned() } else { user.clone() }).collect();

@@ -52,8 +52,8 @@ pub struct Request {
     pub(super) method: String,
     pub(super) target: String,
     pub(super) headers: Vec<(String, String)>,
-    /// The HTTP body, or the last message of a WebSocket or RESP session. This is the part that
-    /// attacks repeat.
+    /// The HTTP body, or the last message of a WebSocket or RESP session. When the suite floods a
+    /// server, this is the part that it sends repeatedly.
     body: Vec<u8>,
     /// The messages that are sent before the last one, for example to authenticate.
     opening: Vec<Vec<u8>>,

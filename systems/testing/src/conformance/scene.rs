@@ -123,7 +123,7 @@ fn all(description: &Description) -> Vec<Scene> {
 }
 
 /// Returns a random sample of the scenes: one recovery scene per dependency, one isolation scene
-/// per layout, and all other scenes, which are cheap.
+/// per `Layout` (single node or cluster), and all other scenes, which are cheap.
 fn sample(mut scenes: Vec<Scene>, random: &mut Rng) -> Vec<Scene> {
     random.shuffle(&mut scenes);
     let mut dependencies = Vec::new();
@@ -240,7 +240,8 @@ fn replay_command(scene: &str, seed: u64, test: &str) -> String {
 }
 
 impl Scene {
-    /// Returns whether the scene keeps the CPUs busy.
+    /// Returns whether the scene attacks the system under test with heavy load, which keeps the
+    /// CPUs busy.
     fn is_attack(&self) -> bool {
         matches!(self, Self::Isolation(..) | Self::Connections)
     }

@@ -16,7 +16,7 @@ use super::request::unique;
 use super::system::Dependency;
 use crate::{installed, require};
 
-/// The PostgreSQL user. It and `BUCKET` have the same names as in the READMEs.
+/// The name of the PostgreSQL user. The READMEs use the same user name and bucket name.
 pub(super) const USER: &str = "user";
 const BUCKET: &str = "bucket";
 

@@ -1,4 +1,5 @@
-//! What a system tells the suite about itself.
+//! The trait and the description through which a system under test tells the conformance suite how
+//! to start and use it.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -10,7 +11,7 @@ use super::{Result, routes};
 use crate::release::executable;
 
 /// A system under test: its description, and what its users do.
-// Each scene runs on one thread, so the futures need not be `Send`.
+// Each test scenario runs on one thread, so the futures need not be `Send`.
 #[allow(async_fn_in_trait)]
 pub trait System: Sync {
     /// Returns how to start the system, and its routes.
@@ -38,7 +39,7 @@ pub trait System: Sync {
     /// Returns the routes that the running system has, such as `GET /links/{code}`, with `*` for
     /// any method.
     ///
-    /// By default, these are the routes that `common` reports.
+    /// By default, these are the routes that the server reports at `/.well-known/routes`.
     async fn routes(&self, client: &Client) -> Result<Vec<String>> {
         routes::reported_routes(client).await
     }
@@ -195,8 +196,9 @@ impl Description {
         self
     }
 
-    /// Declares that the port from this option, such as `--listen`, also speaks HTTP/2 without TLS.
-    /// The suite then attacks the port's HTTP routes with both versions.
+    /// Declares that a port also speaks HTTP/2 without TLS. `option` is the option that sets the
+    /// port's address, such as `--listen`. The suite then attacks the port's HTTP routes over both
+    /// HTTP/1.1 and HTTP/2.
     pub fn http2(mut self, option: &'static str) -> Self {
         self.http2_port = Some(option);
         self
@@ -264,7 +266,7 @@ impl Description {
         self.dependencies.iter().any(|&(other, _)| other == dependency)
     }
 
-    /// Returns the port that serves `/metrics`.
+    /// Returns the option, such as `--listen`, that sets the port on which `/metrics` is served.
     pub(super) fn metrics_port(&self) -> &'static str {
         let route = self.routes.iter().find(|route| route.path == "/metrics");
         route.map_or(LISTEN, |route| route.request.port)

@@ -29,6 +29,9 @@ const WRONG: [Trust; 2] =
 
 /// Checks that the system passes its `probe` when PostgreSQL and Redis require TLS, and that a node
 /// refuses to start if a certificate has the wrong host name or authority. Panics if a check fails.
+///
+/// The checks are skipped if the system uses neither server, or if `openssl` or a server is not
+/// installed.
 pub fn check_tls(system: &impl System) {
     let mut description = system.describe();
     description

@@ -134,7 +134,8 @@ pub(crate) async fn unpublish(db: &Db, video: &VideoId, attempt: &AttemptId) -> 
     db.execute(update).await.map(drop)
 }
 
-/// Returns the attempts that may have stored files, but can never be published.
+/// Returns the processing attempts that may have stored files, but can never be published because
+/// the video has failed or the attempt is no longer the current one.
 pub(crate) async fn abandoned(db: &Db, video: &VideoId) -> Result<Vec<AttemptId>> {
     db.all(sql!(
         "select saga_steps.attempt from saga_steps join videos on id = video

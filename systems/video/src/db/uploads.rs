@@ -25,8 +25,8 @@ db::from_row!(Upload { video, owner, length, received, parts, metadata, origin }
 /// Adds an upload and its video. The upload's full announced length counts against the owner's
 /// quota from the start. The caller must hold the owner's lock.
 ///
-/// Until it is published, the video is numbered only among its owner's videos. Using the global
-/// counter here would make all users wait for each other.
+/// Until the video is published, its `number` only orders it among its owner's videos. Taking the
+/// number from the counter that all users share would make their uploads wait for each other.
 pub(crate) async fn insert(tx: &mut Tx, upload: &Upload, title: &str) -> Result<()> {
     let Upload { video, owner, length, metadata, origin, .. } = upload;
 

@@ -118,8 +118,8 @@ pub(crate) async fn popular(db: &Db) -> Result<Vec<Video>> {
     db.all(select(sql!("state = 'ready' and videos.likes > 0 order by videos.likes desc"))).await
 }
 
-/// Builds a query for up to `PAGE` videos that match `condition`. The query adds the likes that are
-/// not yet in a video's stored sum, so the number of likes is exact.
+/// Builds a query for up to `PAGE` videos that match `condition`. The sum in `videos.likes` can lag
+/// behind the `likes` table, so the query adds the uncounted changes to get the exact number.
 fn select(condition: Sql) -> Sql {
     let mut select = sql!(
         "select id, owner, title, state, error, size, attempt, media, number,

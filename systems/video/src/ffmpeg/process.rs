@@ -179,8 +179,9 @@ fn has_crashed(_: ExitStatus) -> bool {
     false
 }
 
-/// Collects a program's error messages, and fails if it runs out of memory. Only the first 16 KiB
-/// are kept, because a damaged file can cause a message for every frame.
+/// Collects a program's error messages, and fails if they show that the program has run out of
+/// memory. Only the first 16 KiB are kept, because a damaged file can cause a message for every
+/// frame.
 async fn messages(pipe: ChildStderr, memory: u64) -> Result<String, Failure> {
     let mut start = String::new();
     let lines = each_line(pipe, |line| {
@@ -188,8 +189,8 @@ async fn messages(pipe: ChildStderr, memory: u64) -> Result<String, Failure> {
         // out of memory. x264 prints a reason for every failure, except when it cannot allocate a
         // thread.
         let is_unexplained = start.is_empty() && line.contains("while opening encoder");
-        // Fail right away. Left alone, ffmpeg could continue for hours, skip a part of the file,
-        // and report success.
+        // If memory has run out, fail right away. Left alone, ffmpeg could continue for hours, skip
+        // a part of the file, and report success.
         if is_unexplained || OUT_OF_MEMORY.iter().any(|message| line.contains(message)) {
             let limit = memory / 1_000_000;
             return Err(Failure::file(format!(

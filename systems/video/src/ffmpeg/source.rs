@@ -47,9 +47,9 @@ pub(super) struct Picture {
     /// The size as viewers see it: upright, and with square pixels.
     pub(super) width: f64,
     pub(super) height: f64,
-    /// The number of pixels in a stored frame.
+    /// The number of pixels in one frame of the uploaded file, before any scaling.
     pub(super) pixels: f64,
-    /// The number of stored frames.
+    /// The number of frames in the uploaded file.
     pub(super) frames: u64,
     /// Whether the container marks the stream as interlaced. Individual frames can also be marked.
     pub(super) is_interlaced: bool,
@@ -85,8 +85,8 @@ impl Source {
         let renditions = self.renditions();
         let pixels = |it: &Rendition| f64::from(it.width * it.height).max(MIN_PIXELS);
 
-        // Count the smallest rendition and the first audio track twice, because the plain MP4 file
-        // encodes them again.
+        // Count the smallest rendition and the first audio track twice, because they are encoded
+        // again for the MP4 file that browsers without HLS play.
         let mut per_frame: f64 = renditions.iter().chain(renditions.first()).map(pixels).sum();
         if picture.hdr.is_some() {
             per_frame += TONE_MAPPING * renditions.last().map_or(0.0, pixels);

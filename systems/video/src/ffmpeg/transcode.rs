@@ -1,5 +1,5 @@
-//! Decodes the original once, and writes all renditions and tracks. The thumbnails come from the
-//! smallest rendition.
+//! Runs ffmpeg to convert an uploaded video into all renditions (quality levels) and tracks in one
+//! pass. The thumbnails are then taken from the smallest rendition.
 
 use std::path::Path;
 
@@ -91,9 +91,9 @@ async fn convert_to_utf8(subtitles: &Path) -> Result<(), Failure> {
     Ok(fs::write(subtitles, text).await?)
 }
 
-/// Writes the thumbnails, and returns how many there are. They are taken from the plain MP4 file,
-/// because the original's picture size can change midway, which would make ffmpeg restart its
-/// filters and repeat thumbnails.
+/// Writes the thumbnails, and returns how many there are. They are taken from the transcoded MP4
+/// file (`PLAIN`), because the uploaded video's picture size can change midway, which would make
+/// ffmpeg restart its filters and repeat thumbnails.
 async fn thumbnails(directory: &Path, source: &Source, limits: Limits) -> Result<usize, Failure> {
     let size = renditions::fit(source.picture.width, source.picture.height, THUMBNAIL_FRAME);
     let filter = format!("fps=1/{THUMBNAIL_SECONDS}:round=up,{}", filters::scale(size));

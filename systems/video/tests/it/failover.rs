@@ -12,7 +12,8 @@ async fn finds(node: &Program, title: &str) -> bool {
     videos.as_array().unwrap().iter().any(|video| video["title"] == title)
 }
 
-/// Starts a node, and lets its search index see a video that never reaches the standby.
+/// Starts a node, cuts off the PostgreSQL standby, and publishes a video that the standby therefore
+/// never receives. Returns once the node's search finds that video.
 async fn outrun_standby(server: &Postgres, file: &[u8]) -> Program {
     let node = start(&server.data(), &[]);
     server.cut_off_standby();
@@ -36,7 +37,7 @@ async fn finds_next_video(node: &Program, file: &[u8]) -> bool {
 }
 
 #[tokio::test]
-async fn after_a_failover_search_finds_a_new_video_if_the_node_was_restarted() {
+async fn search_finds_a_new_video_if_the_node_was_restarted_after_a_database_failover() {
     let Some(server) = Postgres::start() else { return };
     let Some(file) = tiny_clip() else { return };
     let mut node = outrun_standby(&server, &file).await;
@@ -49,7 +50,7 @@ async fn after_a_failover_search_finds_a_new_video_if_the_node_was_restarted() {
 }
 
 #[tokio::test]
-async fn after_a_failover_search_misses_a_new_video_if_the_node_was_not_restarted() {
+async fn search_misses_a_new_video_if_the_node_was_not_restarted_after_a_database_failover() {
     let Some(server) = Postgres::start() else { return };
     let Some(file) = tiny_clip() else { return };
     let node = outrun_standby(&server, &file).await;

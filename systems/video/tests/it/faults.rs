@@ -17,8 +17,8 @@ use crate::support::{
 };
 use crate::tools::{Tools, padded_clip, tiny_clip};
 
-/// Uploads and comments until the node is gone. Returns the last upload offset and the last comment
-/// number that the node acknowledged.
+/// Keeps uploading `file` and posting comments until the node is gone. Returns the last upload
+/// offset and the last comment number that the node acknowledged.
 async fn write_until_crash(ada: &User, id: &str, file: &[u8]) -> (usize, Option<u64>) {
     let upload = async {
         let mut offset = ada.offset(id).await;
@@ -73,8 +73,8 @@ async fn crashes_under_load_lose_nothing_that_was_acknowledged() {
 async fn a_clock_jump_of_a_year_loses_no_upload_and_keeps_videos_in_upload_order() {
     let Some(file) = tiny_clip() else { return };
     let Some(clock) = FakeClock::new("+0") else { return };
-    // Store the objects in a directory, because S3 would reject the requests of a node with a wrong
-    // clock.
+    // Use `Data::new` instead of `new_data`, so that the objects are in a directory. S3 would
+    // reject the requests of a node with a wrong clock.
     let node = clock.start(VIDEO, &Data::new(), &PASSWORD);
     let ada = User::new(&node, "ada").await;
 
@@ -99,7 +99,8 @@ async fn uploads_and_transcoding_recover_after_a_full_disk() {
     let wait = "echo >>$here/runs; while [ ! -e $here/go ]; do sleep 0.1; done";
     let Some(tools) = Tools::with_ffmpeg(wait) else { return };
     let video = tools.path("video").display().to_string();
-    // Store the objects in a directory, so that they share the small disk with ffmpeg.
+    // Use `Data::new` instead of `new_data`, so that the objects are not in S3, but share the small
+    // disk with ffmpeg.
     let Some((node, disk)) = SmallDisk::start(&video, &Data::new(), &PASSWORD) else { return };
     let ada = User::new(&node, "ada").await;
     let file = tiny_clip().unwrap();

@@ -10,7 +10,7 @@ use testing::{Data, Program, client, installed, is_long, program};
 use crate::support::{User, download, new_data, start_nodes, text, until_nothing_is_left_over};
 use crate::tools::{TINY, clip, clip_in, streams};
 
-/// The color that the HDR test files show, as it is before the conversion to HDR.
+/// The color of the HDR test videos, as an RGB value before their conversion to HDR.
 const RED: [u8; 3] = [0xa0, 0x30, 0x20];
 
 /// A user who uploads test files, and the videos that were published from those files.

@@ -54,9 +54,10 @@ async fn an_unusable_file_fails_with_a_reason_and_leaves_no_objects() {
         assert_rejected(&data, &ada, &file, reason).await;
     }
 
-    // The rejected files use no quota, so a new upload can reserve all of it except the size of one
-    // clip. That leaves no room for the clip's transcoded output. The clip must be rejected, even
-    // though transcoding ends before the first periodic size check.
+    // The rejected files use no quota, so the upload "Large" can reserve the whole quota except for
+    // the size of one clip. The clip itself then fits, but its transcoded output does not. The clip
+    // must be rejected, even though transcoding ends before the first periodic check of the
+    // output's size.
     let file = tiny_clip().unwrap();
     ada.create("Large", QUOTA - file.len()).await;
     assert_rejected(&data, &ada, &file, &format!("the {} bytes that are free", file.len())).await;

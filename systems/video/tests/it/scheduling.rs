@@ -112,7 +112,7 @@ async fn a_user_occupies_at_most_one_worker_per_queue_across_all_nodes() {
 }
 
 #[tokio::test]
-async fn kept_videos_are_processed_although_two_nodes_upload_and_delete_other_videos() {
+async fn deleting_queued_videos_on_two_nodes_does_not_keep_other_videos_from_being_processed() {
     if !installed("ffmpeg") {
         return;
     }

@@ -1,4 +1,4 @@
-//! Nodes, users, and their requests.
+//! Test helpers that start nodes, create users, and send requests.
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use common::{Db, Objects, objects};
@@ -81,7 +81,8 @@ pub(crate) async fn names_below(data: &Data, prefix: &str) -> Vec<String> {
     objects(data).list(prefix).map_ok(|entry| entry.name).try_collect().await.unwrap()
 }
 
-/// Waits until only the published files of a video are left.
+/// Waits until the video's upload and temporary files have been deleted, so that only its published
+/// files are left.
 pub(crate) async fn until_nothing_is_left_over(data: &Data, video: &Value) {
     let id = text(&video["id"]);
     let kept = video["files"].as_str().map(|files| &files[1..]);

@@ -26,7 +26,7 @@ pub(crate) async fn original(data: &Data, id: &str) -> Vec<u8> {
 }
 
 #[tokio::test]
-async fn an_upload_resumes_on_another_node_after_the_last_byte_of_a_broken_connection() {
+async fn an_interrupted_upload_resumes_on_another_node_after_the_last_received_byte() {
     let data = new_data();
     let first = start(&data, &NO_WORKER);
     let second = start(&data, &NO_WORKER);
@@ -44,9 +44,9 @@ async fn an_upload_resumes_on_another_node_after_the_last_byte_of_a_broken_conne
     assert!(original(&data, &id).await == file);
 }
 
-/// The silent connections stay open, and the server would only close them after 30 s. The test
-/// opens six, but a user gets only four upload buffers, so it also checks that a silent connection
-/// does not keep its buffer.
+/// The test opens six connections that stop sending in the middle of an upload, and that the server
+/// would only close after 30 s. A user gets only four upload buffers, so this also checks that a
+/// silent connection does not keep its buffer.
 #[tokio::test]
 async fn an_upload_whose_connection_goes_silent_resumes_where_it_stopped() {
     let data = new_data();

@@ -18,7 +18,7 @@ pub(super) struct Fault {
     /// Whether the client can only notice the fault by making a call. If so, the recovery time is
     /// measured from the first call after the fault.
     pub(super) is_silent: bool,
-    /// How soon after the fault calls must succeed.
+    /// The time after the fault within which calls must succeed again.
     pub(super) recovery: Duration,
     /// How soon after the fault a cache invalidation must have reached all caches.
     #[cfg_attr(not(feature = "cache"), expect(dead_code))]

@@ -35,12 +35,12 @@ const LEASE_TIMEOUTS: usize = FAULT.as_secs() as usize;
 /// probes per second, and any handshakes count toward the same total.
 const OWN_COMMANDS: usize = 2 * FAULT.as_secs() as usize;
 
-/// How many concurrent calls a scene makes during the fault, if it makes more than one.
+/// How many concurrent calls a scenario makes while replies are delayed, if it makes more than one.
 const CALLS: usize = 20;
 
 const HOUR: Duration = Duration::from_secs(3600);
 
-/// The scenes mostly sleep, so one test runs them all concurrently, each with its own server.
+/// The scenarios mostly sleep, so one test runs them all concurrently, each with its own server.
 #[tokio::test]
 async fn redis_backed_types_send_a_bounded_number_of_commands_and_recover_from_late_replies() {
     if Server::start(&[]).is_none() {
@@ -78,8 +78,9 @@ async fn redis_backed_types_send_a_bounded_number_of_commands_and_recover_from_l
     assert!(violations.is_empty(), "too many commands: {violations:?}");
 }
 
-/// Calls the client named `kind` in `KINDS` while replies are delayed, and then checks that nothing
-/// was lost or done twice. Returns the commands that it sent during the delays.
+/// Makes `CALLS` calls with the client named `kind` in `KINDS` while replies are delayed, and then
+/// checks that nothing was lost or done twice. Returns the commands that the client sent during the
+/// delays.
 async fn calls_of(kind: &str) -> Commands {
     let site = Site::start().await;
     let kind = KINDS.iter().find(|it| it.name == kind).unwrap();
@@ -215,8 +216,9 @@ struct Commands {
 
 impl Commands {
     fn count(&mut self, words: &[Vec<u8>]) {
-        // Tell probes from other scripts by their length. In these scenes, a probe is the only
-        // script without arguments, so it has four words: `EVALSHA hash 1 key`.
+        // Tell the connection's probes from other scripts by the number of words in the command. In
+        // these scenarios, a probe is the only script without arguments, so it has four words:
+        // `EVALSHA hash 1 key`.
         if words[0].starts_with(b"EVAL") && words.len() > 4 {
             self.of_type += 1;
         } else {
@@ -267,7 +269,7 @@ impl Site {
     }
 }
 
-/// Starts a server without stalling the other scenes.
+/// Starts a server on a separate thread, so that the other scenarios keep running.
 async fn start_server(options: &'static [&str]) -> Server {
     spawn_blocking(|| Server::start(options)).await.unwrap().unwrap()
 }

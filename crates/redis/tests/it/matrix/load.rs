@@ -123,8 +123,9 @@ pub(super) fn fallbacks(fleet: &[Redis]) -> u64 {
     fleet.iter().map(|redis| redis.stats().fallback_decisions).sum()
 }
 
-/// Stalls Redis once, and waits for `recovery`. Asserts that fewer than 5% of the rate limit checks
-/// after that use the fallback. Returns the number of new connections.
+/// Connects `processes` clients, and stalls Redis once while they send rate limit checks. Asserts
+/// that after the time `recovery`, fewer than 5% of the checks use the fallback. Returns the number
+/// of new connections to Redis.
 async fn stall_fleet(
     server: &Server,
     url: &str,
@@ -190,9 +191,9 @@ async fn timed_check(limiter: SharedLimiter, key: usize) -> (bool, Duration) {
     (limiter.check(&key.to_string()).await.is_allowed(), start.elapsed())
 }
 
-/// Starts `checks` rate limit checks at once, with a limit of 3,000 per key, while another client
-/// sends checks at a steady rate. Asserts that Redis decides them all, without the fallback, and
-/// returns how many of the `checks` were allowed.
+/// Starts `checks` rate limit checks at once, with a limit of 3,000 per key, and returns how many
+/// of them were allowed. Meanwhile, a bystander checks a key of its own at a steady rate. Asserts
+/// that no check uses the fallback.
 async fn admitted_in_slow_motion(
     server: &Server,
     processes: u32,

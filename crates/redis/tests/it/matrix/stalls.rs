@@ -10,15 +10,16 @@ use crate::server::Server;
 
 const TICK: Duration = Duration::from_millis(10);
 
-/// A tick that is later than this counts as a stall. That rarely happens on a quiet machine.
+/// A timer tick or a ping that is delayed by more than this counts as a stall. That rarely happens
+/// on a quiet machine.
 const LATE: Duration = Duration::from_millis(4);
 
 /// The total stall time above which a failed call is blamed on the machine. A shorter stall would
-/// not use up a check's timeout of 50 ms.
+/// not use up the 50 ms timeout of a rate limit check.
 const STALL: Duration = Duration::from_millis(25);
 
-/// How long a stall can keep causing failures, because checks fail fast for a moment after a
-/// timeout.
+/// How long after its end a stall can still cause failures, because rate limit checks fail fast for
+/// a moment after a timeout.
 const AFTEREFFECT: Duration = Duration::from_millis(100);
 
 type Periods = Arc<Mutex<Vec<(Instant, Instant)>>>;

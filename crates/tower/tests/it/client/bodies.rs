@@ -68,9 +68,9 @@ async fn the_breaker_counts_each_success_and_each_failure_of_a_response_body_onc
         [(249, DATA, (1, 0)), (251, DATA, (1, 0)), (249, RESET, (0, 1)), (251, RESET, (1, 1))];
 
     for (millis, end, (successes, failures)) in cases {
-        // After an earlier failure, the breaker is waiting for a success, so a background task
-        // reports the body's success in addition to the reader. The breaker must still count that
-        // success only once.
+        // After an earlier failure, a background task also watches the body, so both that task and
+        // the body's reader can report its success. The breaker must still count the success only
+        // once.
         for earlier_failures in [0, 1] {
             let (policy, breaker) = policy();
             (0..earlier_failures).for_each(|_| breaker.try_acquire().unwrap().failure());

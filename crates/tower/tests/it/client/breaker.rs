@@ -1,4 +1,5 @@
-//! Circuit breakers: what counts as a failure, and probes that are dropped.
+//! Tests what a circuit breaker counts as a failure, and what happens when the trial request
+//! (probe) of a half-open breaker is dropped.
 
 use std::time::Duration;
 

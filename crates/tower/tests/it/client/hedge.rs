@@ -132,8 +132,9 @@ async fn the_hedge_and_the_first_attempt_can_both_send_a_body_that_neither_has_r
     }
 }
 
-/// The hedge reads the body first, but the first attempt must still report the original size. An
-/// HTTP/1 client sends no data if the size is zero, and no trailers if the size is known.
+/// The hedge reads the body first, but the first attempt must still report the body's original
+/// size. A wrong size would lose content, because an HTTP/1 client sends no data if the size is
+/// zero, and no trailers if the size is known.
 #[tokio::test(start_paused = true)]
 async fn the_first_attempt_reports_the_original_body_size_after_the_hedge_has_read_the_body() {
     for limit in [4, 5] {
@@ -159,8 +160,8 @@ async fn the_first_attempt_reports_the_original_body_size_after_the_hedge_has_re
 }
 
 /// Sends a request with a hedge, and checks that any attempt that reads the body to the end gets
-/// the whole body. For each attempt, `attempts` has the milliseconds to wait before reading, and
-/// whether the attempt succeeds.
+/// the whole body. Each pair in `attempts` says how many milliseconds an attempt waits before it
+/// reads the body, and whether that attempt succeeds.
 async fn check(frames: u8, pause: u64, attempts: [(u64, bool); 2], limit: usize) {
     let whole: Vec<u8> = (0..frames).collect();
     let frames = stream::iter(whole.clone()).then(move |number| async move {

@@ -155,7 +155,7 @@ async fn a_request_over_the_cost_limit_is_rejected_with_a_retry_after() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_batch_adapts_to_one_hosts_unknown_quota_while_another_host_answers_only_429() {
+async fn a_batch_job_adapts_to_one_hosts_rate_limit_while_another_host_answers_only_429() {
     for workers in [32, 256] {
         let layer = PolicyLayer::by_host(PolicyRegistry::new(Policy::batch(SECOND), 10).unwrap());
         tokio::spawn(layer.layer(server(0).0).oneshot(get("http://other/")));

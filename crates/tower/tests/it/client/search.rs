@@ -1,6 +1,6 @@
 //! A randomized search for violations of the client layers' guarantees, with real hyper, reqwest,
-//! and tonic clients. Unlike in `proof`, many calls share the connections, and faults happen at
-//! random moments.
+//! and tonic clients. Unlike in the `proof` module's tests, many calls share the connections, and
+//! faults happen at random moments.
 //!
 //! For each random seed, the test generates the layers and their options (`layers`), and a dozen
 //! `calls`. A `client` sends the calls over connections that can be slow to open. They pass through
@@ -37,7 +37,7 @@ use self::client::{Client, Library, Outcome};
 use self::layers::Layers;
 use crate::support::{one_of, seeds};
 
-/// The number of seeds for each library and version of HTTP.
+/// The number of random scenarios to test for each client library and HTTP version.
 const SEEDS: usize = 100;
 const CALLS: usize = 12;
 
@@ -65,7 +65,8 @@ struct Scene {
 
 impl Scene {
     fn generate(library: Library, is_http2: bool, random: &mut Rng) -> Self {
-        // Usually choose a limit far below the default, because large bodies make the test slow.
+        // Choose the size of the largest request body that can be replayed for a retry. Usually
+        // stay far below the default, because large bodies make the test slow.
         let replay_up_to = match random.u8(..20) {
             0 => 70_000,
             1 => 0,

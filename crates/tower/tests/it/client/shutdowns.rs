@@ -35,8 +35,8 @@ fn with_layer(client: reqwest::ClientBuilder) -> ClientWithMiddleware {
 /// Starts a server that answers each request with a `GOAWAY` frame, which says that the request was
 /// not processed. Returns the server's address and a request counter.
 ///
-/// In the race that the `race` module describes, a client gets the same error although the server
-/// does process the request.
+/// A client cannot trust the resulting `GOAWAY` error: in rare cases, hyper reports the same error
+/// for a request that the server does process (see the `race` module).
 async fn going_away() -> (SocketAddr, Arc<AtomicU32>) {
     const SETTINGS: [u8; 9] = [0, 0, 0, 4, 0, 0, 0, 0, 0];
     const GOAWAY: [u8; 17] = [0, 0, 8, 7, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0];
@@ -81,7 +81,7 @@ async fn reqwest_repeats_a_post_unless_its_own_retries_are_off() {
 }
 
 #[tokio::test]
-async fn reqwest_service_prevents_reqwests_own_retries() {
+async fn the_reqwest_service_adapter_prevents_reqwests_built_in_retries() {
     let (address, requests) = going_away().await;
     let client = layer().layer(ReqwestService::new(reqwest().build().unwrap()));
 

@@ -34,7 +34,7 @@ async fn timed_out_after(layer: &PolicyLayer, [before, after]: [u32; 2]) -> u64 
 }
 
 #[tokio::test(start_paused = true)]
-async fn without_an_upload_timeout_the_server_gets_its_full_time_after_the_upload() {
+async fn with_no_upload_timeout_the_server_gets_the_full_attempt_timeout_after_the_upload() {
     let policy = Policy::builder().attempt_timeout(10 * SECOND).timeout(100 * SECOND);
     let layer = PolicyLayer::new(policy.build().unwrap());
     assert_eq!(timed_out_after(&layer, [0, 25]).await, 10);

@@ -41,7 +41,7 @@ async fn nested_limits_give_the_same_responses_as_in_axum() {
 }
 
 #[tokio::test]
-async fn each_peer_has_its_own_limit() {
+async fn each_client_ip_address_has_its_own_rate_limit() {
     let limits = RateLimitLayer::new(RateLimiter::new(TokenBucket::per_day(1)));
     let scope = web::scope("/api").wrap(limits).default_service(web::to(async || "hello"));
     let app = init_service(App::new().service(scope)).await;
@@ -53,7 +53,7 @@ async fn each_peer_has_its_own_limit() {
 }
 
 #[tokio::test]
-async fn callbacks_see_the_decoded_path_that_the_router_matches() {
+async fn the_cost_callback_sees_the_same_percent_decoded_path_as_the_router() {
     let limiter = RateLimiter::new(TokenBucket::per_day(0));
     let limits = RateLimitLayer::by_key(limiter, |_| Some("all".into()))
         .cost(|request| (request.uri.path() == "/a/in").into());

@@ -111,7 +111,7 @@ fn by_client(bulkhead: Bulkhead) -> BulkheadLayer {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_flood_from_one_client_or_without_a_key_leaves_room_for_others() {
+async fn a_flood_from_one_client_or_of_keyless_requests_leaves_a_permit_for_other_clients() {
     for flood in [|| request_of("bob", "/"), || get("/")] {
         let layer = by_client(bulkhead(5, 0));
         let requests = (0..20).map(|_| flood()).chain([request_of("ann", "/")]);
@@ -136,7 +136,7 @@ async fn an_urgent_request_overtakes_a_full_queue_of_low_priority_ones() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_request_permit_holds_all_bulkheads_after_the_client_disconnects() {
+async fn a_cloned_request_permit_keeps_its_slot_in_nested_bulkheads_after_a_disconnect() {
     let outer = bulkhead(1, 0);
     let inner = bulkhead(1, 0);
     let (started, work) = mpsc::channel();
@@ -156,7 +156,7 @@ async fn a_request_permit_holds_all_bulkheads_after_the_client_disconnects() {
 }
 
 #[tokio::test]
-async fn a_body_holds_the_permit_until_it_ends_fails_or_is_dropped() {
+async fn hold_through_body_keeps_the_permit_until_the_body_ends_fails_or_is_dropped() {
     for (last, polls, available) in [(Ok("b"), 2, 0), (Ok("b"), 3, 1), (Err("broken"), 2, 1)] {
         let bulkhead = bulkhead(1, 0);
         let handler = service_fn(move |_: Request<Body>| async move {

@@ -140,7 +140,7 @@ async fn the_check_method_waits_for_its_turn_in_a_leaky_bucket_queue() {
 }
 
 #[test]
-fn the_recipes_for_other_frameworks_pass_their_tests() {
+fn the_examples_for_other_web_frameworks_pass_their_tests() {
     if std::env::var_os("VOUSSOIR_LONG").is_none() {
         let reason = "the recipes in examples/frameworks need VOUSSOIR_LONG=1";
         return test_support::report_skipped_test(reason);

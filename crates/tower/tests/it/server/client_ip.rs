@@ -247,7 +247,7 @@ fn ipv6_clients_are_counted_by_their_network() {
 }
 
 #[test]
-fn networks_contain_the_addresses_with_their_prefix() {
+fn a_cidr_network_contains_only_addresses_with_a_matching_prefix() {
     let network = |text: &str| text.parse::<Network>().expect(text);
     assert!(network("10.0.0.0/8").contains(ip("10.255.0.1")));
     assert!(network("10.7.7.7/8").contains(ip("10.255.0.1")));
@@ -277,7 +277,7 @@ fn networks_contain_the_addresses_with_their_prefix() {
 }
 
 proptest! {
-    /// The `forwarded` fuzz target makes the same check.
+    /// The fuzz target named `forwarded` checks the same property.
     #[test]
     fn forged_entries_never_hide_the_entries_of_proxies(
         written in prop_oneof![
@@ -307,7 +307,7 @@ proptest! {
     }
 
     #[test]
-    fn any_header_value_yields_an_address_if_the_peer_has_one(
+    fn a_client_address_is_found_for_any_header_value_if_the_peer_address_is_known(
         line in prop::collection::vec(any::<u8>(), 0..80),
         hops: u8,
     ) {

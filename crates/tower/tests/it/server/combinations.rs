@@ -177,7 +177,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(500))]
 
     #[test]
-    fn all_nine_layers_work_in_random_orders(
+    fn our_layers_and_six_third_party_layers_work_together_in_random_orders(
         parts in Just([&OURS[..], &OTHERS].concat()).prop_shuffle(),
         polls in prop::collection::vec(0_usize..30, 16),
     ) {

@@ -1,5 +1,5 @@
-//! Checks that a gRPC client understands the refusals that our layers send. We encode their
-//! protobuf messages by hand.
+//! Checks that a gRPC client understands the refusals that our layers send. This needs testing
+//! because the layers encode the protobuf messages by hand.
 
 use std::convert::Infallible;
 use std::net::IpAddr;
@@ -262,8 +262,8 @@ async fn one_layer_refuses_http_and_grpc_clients_each_in_their_own_protocol() {
     }
 }
 
-/// A gRPC refusal has status 200. If a `GET` could get one, a cache in front of the service might
-/// store it as an empty page.
+/// A gRPC refusal has HTTP status 200 and no body. If a `GET` could get such a refusal, a cache in
+/// front of the service might store the refusal as an empty page.
 #[tokio::test]
 async fn only_an_http2_post_gets_a_grpc_refusal_and_refusals_are_not_cacheable() {
     use http::{Method, Version};

@@ -57,7 +57,7 @@ fn each_header_style_has_the_expected_values_for_allowed_and_denied_requests() {
 }
 
 #[test]
-fn other_frameworks_get_the_headers_as_strings() {
+fn rate_limit_headers_are_available_as_strings_for_frameworks_without_tower() {
     let plan = plan("a", "50/min");
     let decision = RateLimiter::new(plan.clone()).check_n("ada", 50);
     let headers = HeaderStyle::Draft11.headers(&plan, decision);
@@ -80,7 +80,7 @@ fn wait_times_are_rounded_up_and_retry_after_is_omitted_if_waiting_cannot_help()
 }
 
 #[test]
-fn clients_see_the_limit_with_the_longest_wait() {
+fn with_several_rate_limits_the_headers_report_the_one_with_the_longest_wait() {
     let plan = plan("a", "2/s").and("fixed 3/h".parse::<Limit>().unwrap());
     assert_eq!(
         values(&written(HeaderStyle::Draft11, &plan, &[2, 2])),
@@ -101,7 +101,7 @@ proptest! {
     /// cache can hold, and many of them differ in only one part, so a wrong cache hit would fail
     /// the test.
     #[test]
-    fn the_policy_header_does_not_depend_on_earlier_requests(
+    fn the_ratelimit_policy_header_does_not_depend_on_earlier_requests(
         requests in prop::collection::vec((any::<bool>(), "[ab]", 1..4_u32, 1..4_u32), 1..200),
     ) {
         for (is_named, name, quota, seconds) in requests {
@@ -120,7 +120,7 @@ proptest! {
     }
 
     #[test]
-    fn the_headers_are_valid_structured_fields(name in "[ -~]{1,128}", burst: u32, cost: u32) {
+    fn rate_limit_headers_are_valid_http_structured_fields(name in "[ -~]{1,128}", burst: u32, cost: u32) {
         let headers =
             written(HeaderStyle::Draft11, &plan(&name, &format!("1/day burst {burst}")), &[cost]);
         for field in ["ratelimit", "ratelimit-policy"] {

@@ -42,7 +42,7 @@ where
 }
 
 #[test]
-fn a_rate_limit_layer_with_headers_off_allocates_only_to_refuse_a_known_client() {
+fn rate_limit_layer_without_headers_admits_a_known_client_without_allocating() {
     let bucket = TokenBucket::per_second(10);
     let limiter = RateLimiter::builder(bucket).clock(&ManualClock::new()).build().unwrap();
     let layer = RateLimitLayer::new(limiter)
@@ -71,7 +71,7 @@ fn allocations_of(refused: &Response<()>) -> u64 {
 }
 
 #[test]
-fn the_bulkhead_layer_allocates_only_a_permit_extension_or_a_503_with_its_futures() {
+fn the_bulkhead_layer_allocates_only_to_store_the_permit_or_to_refuse_a_request() {
     let permit = measure(|| {
         Request::new(()).extensions_mut().insert(std::sync::Arc::new(0));
     });

@@ -222,7 +222,7 @@ async fn with_two_layers_the_headers_describe_the_limit_that_refused_the_request
 /// Stacks a strict layer and a lax one. The response must have the strict layer's rate limit
 /// headers (see ring-ratelimit#6).
 #[tokio::test]
-async fn the_stricter_of_two_layers_writes_the_headers_in_any_order_and_style() {
+async fn the_stricter_of_two_layers_sets_the_headers_regardless_of_layer_order_and_style() {
     let layer = |limit: &str, style| {
         let limit: voussoir_ratelimit::Limit = limit.parse().unwrap();
         let limiter = RateLimiter::builder(limit).clock(&ManualClock::new()).build().unwrap();

@@ -74,7 +74,8 @@ async fn clients_can_shorten_the_timeout_but_not_extend_it() {
 #[tokio::test]
 async fn handlers_see_the_earliest_deadline() {
     /// Returns how many minutes a handler has left, rounded up, when it runs behind two timeout
-    /// layers of `outer` and `inner` minutes.
+    /// layers of `outer` and `inner` minutes. `asked` is the value of the request's timeout header,
+    /// in milliseconds.
     async fn minutes(outer: u64, inner: u64, asked: &str) -> u64 {
         let layer = |minutes| TimeoutLayer::new(Duration::from_secs(minutes * 60)).header(EXPECTED);
         let handler = service_fn(|request: Request<Body>| async move {

@@ -160,7 +160,7 @@ pub(super) struct Close {
 }
 
 impl Close {
-    /// The connection has ended, so this code is never sent.
+    /// Marks a connection that has already ended. This code is never sent to the client.
     pub(super) const GONE: Self = Self::new(1006, "");
     pub(super) const TOO_LARGE: Self = Self::new(1009, "frame too large: expected at most 128 KiB");
     pub(super) const STOPPING: Self = Self::new(3001, "the server stops");

@@ -125,7 +125,8 @@ impl Session<'_> {
         self.wire.send(PING).await
     }
 
-    /// Handles a line, or a control frame of the WebSocket.
+    /// Handles a line from the client. `line` is `None` if the client sent a WebSocket control
+    /// frame.
     async fn receive(&mut self, line: Option<String>) -> Result<(), Close> {
         match line.as_deref().map(Input::parse).transpose()? {
             Some(Input::Pong) if self.window.expects_pong() => {

@@ -35,7 +35,7 @@ async fn an_endless_statement_is_canceled() {
 }
 
 #[tokio::test]
-async fn a_forgotten_transaction_is_rolled_back() {
+async fn a_transaction_that_is_left_open_is_rolled_back_after_its_timeout() {
     let data = Data::new();
     let db = open(&data).await;
 
@@ -47,7 +47,7 @@ async fn a_forgotten_transaction_is_rolled_back() {
 }
 
 #[tokio::test]
-async fn a_node_recovers_from_silent_connections_whether_idle_or_busy() {
+async fn an_idle_or_busy_node_recovers_after_its_database_connections_stop_responding() {
     let scene = async |calls: usize, are_canceled: bool| {
         let Some(data) = postgres() else { return };
         let proxy = Proxy::start(&data).await;

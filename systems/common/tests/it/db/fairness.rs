@@ -1,4 +1,5 @@
-//! One client cannot starve the others. The tests count turns instead of measuring time.
+//! Checks that one client of the database cannot starve the others. The tests check the order in
+//! which calls run, instead of measuring time.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
@@ -81,8 +82,8 @@ async fn a_canceled_query_uses_its_clients_share_of_the_database_while_still_run
         Client::account("bob").scope(slow.execute(endless)).now_or_never();
     }
 
-    // Bob's abandoned reads still occupy his share, so his next read has to wait, while Ada's does
-    // not.
+    // Bob's abandoned reads are still running, and use up his share of the database's connections.
+    // So his next read has to wait, while Ada's does not.
     let bob = Client::account("bob").scope(db.now());
     let ada = Client::account("ada").scope(db.now());
     tokio::select! {
@@ -93,7 +94,7 @@ async fn a_canceled_query_uses_its_clients_share_of_the_database_while_still_run
 }
 
 #[tokio::test]
-async fn a_slow_sqlite_writer_pauses_so_that_other_clients_can_write() {
+async fn a_client_with_slow_sqlite_writes_is_paused_so_that_other_clients_can_write() {
     let data = Data::local();
     let db = open(&data).await;
     let started = Arc::new(AtomicUsize::new(0));

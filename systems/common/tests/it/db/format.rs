@@ -8,7 +8,7 @@ use super::{SCHEMA, ids, insert, open};
 const UNMARK: &str = "delete from schemas where name = 'format'";
 
 #[tokio::test]
-async fn another_database_format_is_refused_even_with_the_same_migration_count() {
+async fn a_database_in_another_format_is_refused_even_with_the_same_migration_count() {
     for (change, expected) in [
         (UNMARK, "an older format"),
         ("drop table schemas", "an older format"),
@@ -28,7 +28,7 @@ async fn another_database_format_is_refused_even_with_the_same_migration_count()
 }
 
 #[tokio::test]
-async fn refusing_an_older_backup_leaves_its_file_unchanged() {
+async fn opening_a_backup_in_an_older_format_fails_without_changing_the_file() {
     let data = Data::local();
     let db = open(&data).await;
     let file = data.directory().join("backup.db");

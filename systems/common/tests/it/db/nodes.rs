@@ -6,7 +6,7 @@ use super::proxy::Proxy;
 use super::{SCHEMA, insert, open, postgres};
 
 #[tokio::test]
-async fn two_nodes_start_only_if_both_have_redis() {
+async fn two_nodes_can_share_a_database_only_if_both_have_redis() {
     let scene = async |first_has_redis: bool, second_has_redis: bool| {
         let data = Data::new();
         let first = open(&data).await;

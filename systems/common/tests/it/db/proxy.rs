@@ -18,8 +18,8 @@ pub(super) struct Proxy {
 #[derive(Default)]
 struct Shared {
     round_trips: AtomicUsize,
-    /// Canceling this token silences all connections that were accepted since the token was stored
-    /// here.
+    /// Canceling this token makes the proxy stop forwarding data on all connections that it has
+    /// accepted since the token was stored here.
     silence: Mutex<CancellationToken>,
 }
 
@@ -50,7 +50,8 @@ impl Proxy {
         *self.shared.silence.lock() = CancellationToken::new();
     }
 
-    /// Returns the round trips since the last call, without those of the health check.
+    /// Returns the number of round trips since the previous call of this method, not counting
+    /// health checks.
     pub(super) fn take_round_trips(&self) -> usize {
         self.shared.round_trips.swap(0, SeqCst)
     }

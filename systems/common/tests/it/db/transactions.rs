@@ -123,9 +123,9 @@ async fn a_postgres_statement_takes_one_round_trip_and_a_transaction_two_more() 
     let proxy = Proxy::start(&data).await;
     let db = Db::open(&proxy.url, &[SCHEMA]).await.unwrap();
 
-    // Retry, because the first round also prepares the statements, and a pause on a busy machine
-    // makes the pool ping its connection. Expect one round trip for each statement, and three for
-    // the transaction.
+    // Expect one round trip for each of the two single statements, and three for the transaction.
+    // Retry until the count matches, because the first try also prepares the statements, and a
+    // pause on a busy machine makes the pool ping its connection.
     eventually("a round needs no extra round trips", async || {
         proxy.take_round_trips();
         ids(&db).await;

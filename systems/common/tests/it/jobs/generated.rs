@@ -245,8 +245,8 @@ async fn job_owners_get_fair_shares_of_the_workers_whenever_they_arrive() {
                         .cost(all[index].1)
                 };
                 enqueue(&db, (first..all.len()).map(job)).await;
-                // Wait 110 ms, so that the scheduler's next lease assigns turns (positions in the
-                // fair order) to the new jobs. It assigns turns at most every 100 ms.
+                // The scheduler gives new jobs their positions in the fair order when it leases
+                // jobs, but at most every 100 ms. Wait 110 ms, so that it does this the next time.
                 sleep(Duration::from_millis(110)).await;
             }
             all.clone()

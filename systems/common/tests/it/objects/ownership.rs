@@ -30,8 +30,8 @@ async fn current_mark(options: &Options) -> String {
     error.rsplit_once("--take-over-objects ").unwrap().1.trim_end_matches('`').to_owned()
 }
 
-/// Makes a plain copy of a database, as an operator would with `cp` or `pg_dump`. Unlike one made
-/// with `--backup`, the copy keeps the original's epoch.
+/// Makes a plain copy of a database, as an operator would with `cp` or `pg_dump`. The copy keeps
+/// the original's epoch, a random name that changes when a database is restored from a `--backup`.
 fn copy_of(data: &Data, is_local: bool) -> Data {
     let copy = if is_local { Data::local() } else { Data::new() };
     if let Some((from, to)) = data.postgres().zip(copy.postgres()) {
@@ -64,7 +64,7 @@ fn write_files(root: &Path, names: &[&str]) {
 }
 
 #[tokio::test]
-async fn a_database_copy_cannot_delete_shared_objects_without_take_over_objects() {
+async fn a_database_copy_cannot_delete_shared_objects_without_the_take_over_objects_option() {
     let place = Data::local().with_objects();
     let options = shared(&place);
     let data = Data::new();
@@ -102,7 +102,8 @@ async fn the_objects_in_a_copied_data_directory_belong_to_the_copy() {
     .await;
     open_with(&copy, &Options::default()).await.unwrap().delete_all("v").await.unwrap();
 
-    // Simulate a restored backup, which gets a new epoch.
+    // Simulate a restored backup. Deleting the `epoch` row gives the database a new epoch, as a
+    // real restore does.
     let backup = copy_of(&data, true);
     let db = Db::open(&backup.store("test"), &[]).await.unwrap();
     db.execute(sql!("delete from epoch")).await.unwrap();
@@ -197,7 +198,7 @@ async fn a_new_database_refuses_a_nonempty_default_directory_without_an_ownershi
 }
 
 #[tokio::test]
-async fn a_database_refuses_a_different_object_location_without_take_over_objects() {
+async fn changing_the_object_location_requires_the_take_over_objects_option() {
     let places = [(); 2].map(|()| Data::local().with_objects());
     let [own, empty] = places.each_ref().map(shared);
     let data = Data::new();
@@ -216,8 +217,8 @@ async fn a_database_refuses_a_different_object_location_without_take_over_object
     open_with(&data, &taking_over(&empty, "unmarked")).await.unwrap();
     assert!(open_with(&data, &empty).await.unwrap().is_owned());
 
-    // The former location still has this database's ownership mark, but the database must now
-    // refuse to use it.
+    // The former location, `own`, still has this database's ownership mark. But the database has
+    // switched to `empty`, so it must now refuse `own`.
     let error = open_with(&data, &own).await.unwrap_err().to_string();
     assert!(error.contains("another location"), "{error}");
     open_with(&data, &taking_over(&own, &current_mark(&own).await)).await.unwrap();

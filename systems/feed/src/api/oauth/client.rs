@@ -29,8 +29,9 @@ pub(super) struct Client {
     website: Option<String>,
     redirect_uris: Vec<String>,
     scopes: Scopes,
-    /// The client secret, hashed twice. The secret of [the app's own token](super::Token) is the
-    /// client secret hashed once, so this field can verify both secrets.
+    /// The client secret, hashed twice. This field can verify two secrets: the client secret
+    /// itself, and the secret in [the app's own token](super::Token), which is the client secret
+    /// hashed once.
     pub(super) verifier: String,
 }
 

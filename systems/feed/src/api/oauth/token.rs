@@ -1,7 +1,8 @@
 //! The access token of an app: `CLIENT_ID.SCOPES.SECRET`.
 //!
-//! The secret is valid only together with the first two parts. We can therefore read the app and
-//! the scopes from the token itself, instead of storing them in a table.
+//! The secret is valid only together with the client id and the scopes that it was issued for. We
+//! can therefore read the app and the scopes from the token itself, instead of storing them in a
+//! table.
 
 use std::fmt;
 

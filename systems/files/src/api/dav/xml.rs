@@ -126,8 +126,8 @@ pub(super) fn standalone(element: Node<'_, '_>) -> String {
     xml
 }
 
-/// Returns the position of the `>` or `/>` that ends a start tag. A quoted value may contain these
-/// characters.
+/// Returns the position of the `>` or `/>` that ends a start tag. Skips quoted attribute values,
+/// which may contain these characters.
 fn end_of_start_tag(tag: &str) -> usize {
     let mut quote = None;
     for (position, sign) in tag.char_indices() {

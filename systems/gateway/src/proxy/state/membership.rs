@@ -41,8 +41,8 @@ pub(crate) enum Change {
     Undrained {
         id: String,
     },
-    /// An upstream is failing its health checks. If the new process were not told, it would send
-    /// requests there until its own checks have failed.
+    /// An upstream is failing its health checks. Without this message, the new process would send
+    /// requests to that upstream until the new process's own health checks had failed too.
     Unhealthy {
         id: String,
         url: String,
@@ -107,7 +107,8 @@ impl State {
         let sources = self.sources.lock();
         let Some(cluster) = self.cluster_with(id) else { return };
 
-        // Both calls fail only for an unknown id, and we have just found this id in the cluster.
+        // Ignore the errors of `drain` and `undrain`. They fail only for an unknown id, and we have
+        // just found this id in the cluster.
         if is_draining {
             let _ = cluster.balancer.drain(id);
             sources.tell_successor(Change::Drained { id: id.to_owned() });
@@ -117,8 +118,8 @@ impl State {
         }
     }
 
-    /// Removes the servers whose leases have expired. A server that has stayed healthy is kept
-    /// until another server can take over.
+    /// Removes the servers whose leases have expired. However, an expired server that has stayed
+    /// healthy is kept until another server in its cluster can take over.
     pub(crate) fn expire(&self) -> Result<(), Error> {
         let Sources { config, leases, .. } = &mut *self.sources.lock();
         let gone = leases.expire(config, Instant::now(), |server| self.condition(server));

@@ -10,7 +10,8 @@ use proptest::sample::select;
 
 use super::Template;
 
-/// A template as groups of segments. The flag says whether a group is a variable.
+/// A path template, split into groups of segments. The `bool` of each group says whether the group
+/// is a variable.
 #[derive(Clone, Debug)]
 struct Model {
     groups: Vec<(bool, Vec<&'static str>)>,
@@ -147,7 +148,7 @@ fn specific_templates_take_precedence_over_general_ones() {
 }
 
 #[test]
-fn a_variable_of_one_segment_is_never_empty() {
+fn a_single_segment_variable_does_not_match_an_empty_path_segment() {
     assert_eq!(parse("/a/{x}").capture("/a/"), None);
     assert_eq!(parse("/a/{x}:get").capture("/a/:get"), None);
 }

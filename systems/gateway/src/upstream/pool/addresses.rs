@@ -60,7 +60,8 @@ impl Addresses {
         Some(endpoint)
     }
 
-    /// Calls `connect` with one endpoint after the other, until it succeeds.
+    /// Calls `connect` with one endpoint after another, until a call succeeds or all endpoints have
+    /// been tried.
     pub(super) async fn try_each<T, F: Future<Output = Result<T, AttemptError>>>(
         &self,
         mut first: Option<Arc<Endpoint>>,

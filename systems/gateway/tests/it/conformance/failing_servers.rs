@@ -87,8 +87,8 @@ async fn an_ejection_due_to_canceled_long_polls_fails_no_request_and_ends_within
     let _alone = ALONE.lock().await;
     let durations: &[u32] = if testing::is_long() { &[1, 5, 15, 30] } else { &[1] };
 
-    // Test with and without ordinary visitors. Without them, every probe of the ejected server is a
-    // long poll that gets canceled.
+    // Test with and without ordinary requests. Without them, each trial request that the gateway
+    // sends to the ejected server is a long poll that gets canceled.
     let cases = durations.iter().flat_map(|seconds| [(*seconds, false), (*seconds, true)]);
     join_all(cases.map(async |(seconds, has_visitors)| {
         let (gateway, _servers) = start(&[("a", ""), ("standby", "priority = 1")]).await;

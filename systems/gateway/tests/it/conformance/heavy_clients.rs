@@ -41,8 +41,8 @@ const STREAMS: usize = 100;
 struct Load {
     name: &'static str,
     requests: usize,
-    /// Whether the requests all use the same API key. If so, over HTTP/1.1 they come from many
-    /// different addresses.
+    /// Whether the requests all use the same API key. If so, the HTTP/1.1 requests are sent from up
+    /// to 200 addresses instead of one.
     has_key: bool,
     upload: Transfer,
     download: Transfer,

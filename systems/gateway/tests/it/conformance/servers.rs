@@ -84,7 +84,8 @@ async fn answer(mut request: Request<Incoming>) -> Result<Response<Body>, Infall
     Ok(response.unwrap())
 }
 
-/// Answers each frame of a WebSocket (RFC 6455, 5.2).
+/// Answers each WebSocket frame with the text message `ok`. RFC 6455, section 5.2, describes the
+/// frame format.
 async fn acknowledge_messages(request: Request<Incoming>) -> io::Result<()> {
     const MASK: u64 = 4;
 

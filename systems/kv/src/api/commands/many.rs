@@ -16,7 +16,8 @@ use crate::read::check_key;
 /// The maximum total size of the values in one reply, in bytes.
 const MAX_REPLY: usize = 16 << 20;
 
-/// Reads keys, and returns the part of each value that `keep` selects.
+/// Reads the values of `keys`, and returns each value after passing it through `keep`. `EXISTS`
+/// uses `keep` to discard the values' bytes.
 pub(super) async fn read(
     node: &Arc<Node>,
     share: &Share,

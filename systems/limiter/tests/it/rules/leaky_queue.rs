@@ -38,7 +38,7 @@ async fn fill_and_abandon(rules: &Rules, path: &str) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn disconnected_clients_delay_nobody_even_after_a_reload() {
+async fn abandoned_requests_do_not_delay_later_requests_even_after_the_rules_are_reloaded() {
     let rules = rules();
     fill_and_abandon(&rules, "/a").await;
     rules.reconfigure(rule_set(ALL_MATCH, [spaced()]).unwrap()).unwrap();
@@ -48,14 +48,14 @@ async fn disconnected_clients_delay_nobody_even_after_a_reload() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn abandoned_slots_of_one_key_do_not_delay_another_key() {
+async fn abandoned_requests_in_one_keys_queue_do_not_delay_another_key() {
     let rules = rules();
     fill_and_abandon(&rules, "/a").await;
     assert_eq!(request(&rules, "/b", SECOND / 100).await, Some(StatusCode::OK));
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_request_that_another_rule_denies_neither_uses_nor_frees_a_slot() {
+async fn a_request_denied_by_another_rule_neither_uses_nor_frees_a_place_in_the_leaky_queue() {
     let rules = rules();
     fill_and_abandon(&rules, "/a").await;
     for _ in 0..20 {
@@ -73,7 +73,8 @@ async fn a_rule_stops_delaying_requests_when_a_reload_makes_it_a_shadow_rule() {
     for _ in 0..20 {
         assert_eq!(request(&rules, "/a", SECOND / 100).await, Some(StatusCode::OK));
     }
-    // The rule would have allowed one request and queued 10, and denied the other 9.
+    // A shadow rule only counts what it would do. This one would have allowed one request, queued
+    // 10, and denied the other 9.
     assert_eq!(rules.stats()[0].denied, 9);
 }
 

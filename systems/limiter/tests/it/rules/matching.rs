@@ -123,7 +123,7 @@ fn with_all_match_a_denied_request_takes_no_tokens_from_any_rule() {
 }
 
 #[test]
-fn a_rule_whose_limit_is_blocked_is_reported_in_preference_to_other_denials() {
+fn a_rule_that_blocks_all_requests_is_reported_in_preference_to_a_used_up_limit() {
     let rules = [rule("1/h", "1/h", "all"), rule("blocked", "blocked", "all").path("/a")];
     let limiter = limiter(ALL_MATCH, rules);
     assert!(limiter.check(&to("/")).is_allowed());
@@ -161,7 +161,7 @@ fn shadow_rules_report_and_never_deny() {
 }
 
 #[test]
-fn each_kind_of_key_gives_different_values_separate_limits() {
+fn requests_are_counted_separately_only_if_they_differ_in_the_rules_key() {
     let limiter = |key| limiter(FIRST_MATCH, [rule("r", "1/h", key).path("/{id}/*")]);
     let plain = Request { headers: &[("X-Key", "a"), ("tenant", "a")], ..to("/a/1") };
     let other_client = Request { client: client("203.0.113.8"), ..plain };
@@ -220,7 +220,7 @@ fn composite_keys_with_the_same_concatenation_do_not_collide() {
 }
 
 #[test]
-fn escaping_a_path_neither_evades_a_rule_nor_gives_a_new_key() {
+fn a_percent_encoded_path_matches_the_same_rule_and_key_as_the_plain_path() {
     let limiter = limiter(
         FIRST_MATCH,
         [
@@ -247,7 +247,7 @@ fn escaping_a_path_neither_evades_a_rule_nor_gives_a_new_key() {
 }
 
 #[test]
-fn the_missing_option_decides_what_happens_to_a_request_without_the_key() {
+fn a_request_without_the_key_header_is_handled_as_the_rule_configures() {
     let special = rule("special", "2/h", "header:x-key");
     let shared = limiter(FIRST_MATCH, [special.clone()]);
     assert_eq!(passing(&shared, &to("/")), 2);
@@ -427,8 +427,8 @@ impl RateLimit for Recording {
     }
 }
 
-/// Concurrent requests share their key in some rules, but not in others. Even so, each rule must
-/// end up counting exactly the requests that were allowed.
+/// Two concurrent requests can have the same key in one rule and different keys in another. Even
+/// so, each rule must end up counting exactly the requests that were allowed.
 #[test]
 fn rules_with_shared_keys_count_exactly_the_allowed_requests() {
     for round in 0..rounds() {
@@ -608,8 +608,8 @@ fn rule_stats_count_decisions_and_survive_a_reload() {
     ];
     let limiter = limiter(ALL_MATCH, rules);
 
-    // This path can be read in two ways, which gives it two keys in the `users` rule (`a/b` and
-    // `a`). Even so, the rule's stats must count each request only once.
+    // Servers may or may not treat `%2F` as a slash, so this path has two keys in the `users` rule
+    // (`a/b` and `a`). Even so, the rule's stats must count each request only once.
     assert_eq!(passing(&limiter, &to("/users/a%2Fb")), 3);
     assert_eq!(counts(&limiter), ["all 3/0", "users 3/7", "shadow 1/9", "unused 0/0"]);
 
@@ -646,7 +646,7 @@ fn rule_keys_round_trip_through_text_and_invalid_ones_are_rejected() {
 /// Most servers answer `HEAD` with their `GET` handler, so clients could otherwise evade the limit
 /// by sending `HEAD`.
 #[test]
-fn a_rule_for_get_includes_head() {
+fn a_rule_for_get_requests_also_applies_to_head_requests() {
     let rules = [rule("search", "1/h", "all").method("GET"), rule("rest", "5/h", "all")];
     let limiter = limiter(FIRST_MATCH, rules);
     assert!(limiter.check(&to("/")).is_allowed());

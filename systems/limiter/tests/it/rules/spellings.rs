@@ -1,5 +1,6 @@
-//! Checks that no alternative spelling of a request evades a rule, reaches a more generous rule, or
-//! gets a new key, and that unrelated requests are not affected.
+//! Checks that no alternative spelling of a request, such as `//LOGIN` for `/login`, evades a rule,
+//! reaches a more generous rule, or gets a new rate limit key. Also checks that unrelated requests
+//! are not affected.
 
 use limiter::rules::Rules;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
@@ -105,7 +106,7 @@ fn an_unusual_spelling_of_an_exempt_path_still_counts_in_later_rules() {
 }
 
 #[test]
-fn unrelated_paths_are_neither_counted_nor_refused() {
+fn a_rule_neither_counts_nor_refuses_unrelated_paths() {
     let rules = first_match(["/login", "/admin/*"].map(|path| rule(path, "blocked", "all")));
     let paths = "/ * /logins /login/x /login.css /x/login /x%2Flogin /x/admin/a;b /x?/../login /100% /a<b>
         /@shop%2Fcart /wiki/%E4%B8%AD%E6%96%87%EF%BC%9F /matrix;a=1/b;c=2//d/ /dav/C%3A%5Cusers%5Ca%20b%5C
@@ -117,7 +118,7 @@ fn unrelated_paths_are_neither_counted_nor_refused() {
 }
 
 #[test]
-fn different_segment_values_get_different_keys() {
+fn different_values_of_a_path_segment_get_different_rate_limit_keys() {
     let rules = first_match([rule("/users/{id}", "1/h", "segment:id")]);
     for id in "7 70 0 a a.b a.c a-b a%20b ab a%2Fb a%2Fc á 10.0.0.1 10.0.0.2 中 文 a@b.c".split(' ')
     {
@@ -133,7 +134,7 @@ fn a_request_counts_once_even_if_its_path_has_many_interpretations() {
 }
 
 #[test]
-fn an_overly_ambiguous_path_is_counted_and_refused_if_the_key_is_a_segment() {
+fn a_rule_keyed_by_a_path_segment_refuses_and_counts_an_overly_ambiguous_path() {
     let many_readings = format!("/%{}6Cogin", "25".repeat(100));
     let long_readings = format!("/{}/..%252F;a", "a".repeat(30_000));
     let many_keys = format!("/%{}61", "25".repeat(20));
@@ -252,9 +253,9 @@ fn a_repeated_header_neither_evades_a_rule_nor_gets_a_new_key() {
 }
 
 proptest! {
-    /// Analyzing a path has a limit on its work. Padding can use up that limit at any step of the
-    /// search for the path's interpretations, or while a segment is normalized. The rule must apply
-    /// in each case.
+    /// The limiter spends only a bounded amount of work on a path. A padded path can exhaust that
+    /// budget at any step of the search for its interpretations, or while a segment is normalized.
+    /// The rule must apply wherever the analysis stops.
     #[test]
     fn padding_a_path_does_not_evade_a_rule(
         padding in r"(%20|%2520|%09|%C2%A0|%EF%BB%BF|\+|\.|．){1,3}",

@@ -62,7 +62,7 @@ impl Script {
         Self { trailers: Some(trailers), has_known_length: false, ..self }
     }
 
-    /// Turns each part into a gRPC message, which begins with a flag and its length.
+    /// Turns each part into a gRPC message, by prefixing a compression flag and the part's length.
     pub(super) fn into_grpc(mut self) -> Self {
         for (_, part) in &mut self.parts {
             *part = grpc_message(part).into();

@@ -1,4 +1,4 @@
-//! The calls of a scene: what each caller sends, and what it must get back.
+//! The calls in a test scenario (`Scene`): what each caller sends, and what it must get back.
 
 use std::time::Duration;
 

@@ -29,7 +29,8 @@ impl Layers {
 
         let mut layer = PolicyLayer::new(policy.clone()).replay_up_to(scene.replay_up_to);
         if scene.library == Library::Tonic {
-            // All gRPC calls are `POST` requests, so read the call's intended method from its path.
+            // All gRPC calls are `POST` requests, so the test puts the HTTP method that it wants to
+            // simulate at the start of the path.
             layer = layer
                 .idempotent(|request| !request.uri.path().starts_with("/POST"))
                 .hedge_if(|request| request.uri.path().starts_with("/GET"));
@@ -83,8 +84,8 @@ fn policy_options(scene: &Scene, random: &mut Rng) -> (PolicyBuilder, bool) {
         options = options.bulkhead(Bulkhead::builder(limit).queue(2 * CALLS as u32, TIMEOUT));
     }
     if random.u8(..3) == 0 {
-        // Allow only one probe, so that a leaked permit would keep the breaker from closing and
-        // fail the test.
+        // Allow only one probe call while the breaker is half-open. If the probe's permit leaked,
+        // the breaker could never close, and the test would fail.
         let breaker = CircuitBreaker::builder().consecutive_failures(4).half_open_calls(1);
         options = options.breaker(breaker.open_for(Duration::from_millis(8)));
     }

@@ -71,8 +71,8 @@ pub(super) async fn accept(listener: TcpListener, scene: Arc<Scene>) {
     let mut tasks = JoinSet::new();
     loop {
         let (socket, _) = listener.accept().await.unwrap();
-        // Make the buffer large enough for all bodies of a scene, so that the proxy never has to
-        // wait for the server.
+        // Make the buffer large enough for all request bodies of one test run, so that the proxy
+        // never has to wait for the server.
         let (near, far) = duplex(1 << 24);
         tasks.spawn(proxy::relay(socket, far, Arc::clone(&scene)).map(drop));
         tasks.spawn(serve(near, Arc::clone(&scene)));
@@ -83,8 +83,8 @@ async fn serve(socket: DuplexStream, scene: Arc<Scene>) {
     let mut random = scene.random();
     let mut builder = Builder::new(TokioExecutor::new());
 
-    // A low limit on concurrent streams is a fault, too. Until the client has received that
-    // setting, it opens too many streams, and the server refuses the extra requests.
+    // In a test run with faults, also limit the concurrent streams. Until the client has received
+    // that setting, it can open too many streams, and the server refuses the extra requests.
     if scene.has_faults() {
         builder.http2().max_concurrent_streams(one_of(&mut random, [1, 2, 2, 4, 100]));
     }

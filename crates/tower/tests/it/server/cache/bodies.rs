@@ -127,7 +127,7 @@ async fn a_body_that_breaks_off_is_not_stored() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn trailers_pass_through() {
+async fn response_trailers_pass_through_the_cache() {
     let origin = Origin::new(|_, _| async {
         let trailers =
             [("x-checksum".parse().unwrap(), "7".parse().unwrap())].into_iter().collect();

@@ -16,7 +16,7 @@ const SECOND: Duration = Duration::from_secs(1);
 const URL: &str = "http://api.example/";
 
 #[tokio::test(start_paused = true)]
-async fn a_request_for_a_new_url_that_fails_hangs_or_panics_does_not_delay_or_fail_others() {
+async fn a_failing_or_hanging_first_request_for_a_url_does_not_affect_other_requests() {
     for headers in ["cache-control: max-age=60", "cache-control: private"] {
         for fault in ["error", "status", "hang", "panic"] {
             let origin = Origin::new(move |_, number| async move {
@@ -43,7 +43,7 @@ async fn a_request_for_a_new_url_that_fails_hangs_or_panics_does_not_delay_or_fa
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_hanging_request_makes_no_later_request_time_out() {
+async fn a_hanging_request_does_not_cause_later_requests_to_time_out() {
     let origin = Origin::new(|_, number| async move {
         sleep(if number == 1 { 3600 * SECOND } else { SECOND }).await;
         Ok(reply(200, "cache-control: max-age=3600", "page"))
@@ -87,7 +87,7 @@ async fn stalled_downloads_prevent_caching_of_large_responses_but_not_of_small_o
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_bypassing_request_neither_reads_nor_fills_the_cache_but_invalidates_it() {
+async fn requests_matching_bypass_if_skip_the_cache_but_a_put_still_invalidates_the_url() {
     let layer =
         CacheLayer::new(1 << 20).bypass_if(|request| request.headers.contains_key("x-api-key"));
     let origin = Origin::with_layer(layer, |_, number| async move {

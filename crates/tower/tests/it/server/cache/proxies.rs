@@ -1,4 +1,4 @@
-//! The cache between nginx and Varnish, over sockets and in real time.
+//! Tests `CacheLayer` in a chain with nginx and Varnish, over sockets and in real time.
 
 use std::net::{SocketAddr, TcpListener};
 use std::process::{Child, Command, Stdio};

@@ -26,7 +26,8 @@ struct Scene {
     bulkhead: u32,
     pause_begins: Duration,
     pause: Duration,
-    /// Whether the timeout is a `TimeoutLayer`, whose deadline the cache can see.
+    /// Whether a `TimeoutLayer` gives each request a deadline that the cache can see. Otherwise,
+    /// only the client has a timeout.
     has_deadline: bool,
     /// Whether the database executes the queries of requests that have timed out.
     finishes_canceled: bool,
@@ -113,8 +114,8 @@ async fn the_service_recovers_within_15_seconds_after_a_database_pause() {
     }
 }
 
-/// A control for the test above. It shows that the pauses really overload the service, so that test
-/// does not pass merely because they are harmless.
+/// A control for the test above. It shows that the database pauses really overload the service. If
+/// the pauses were harmless, the test above would prove nothing.
 #[tokio::test(start_paused = true)]
 async fn without_request_collapsing_the_service_does_not_recover_from_a_database_pause() {
     for scene in [SHORT_PAUSE, LONG_PAUSE] {

@@ -28,7 +28,7 @@ async fn each_spelling_of_a_host_is_cached_separately_but_invalidated_together()
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_cached_redirect_to_https_is_not_served_for_https() {
+async fn a_redirect_cached_for_an_http_url_is_not_served_for_the_https_url() {
     let origin = Origin::new(|request, _| async move {
         let is_secure = request.uri().scheme_str() == Some("https");
         let status = if is_secure { 200 } else { 301 };

@@ -75,7 +75,7 @@ async fn a_refresh_that_hangs_or_panics_blocks_nobody() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_failed_refresh_is_retried() {
+async fn a_failed_refresh_of_a_stale_response_is_retried() {
     let layer = layer().stale_while_revalidate(Duration::from_secs(30));
     let origin = Origin::with_layer(layer, |_, number| async move {
         if number == 2 {
@@ -225,7 +225,7 @@ async fn a_stale_response_is_not_served_if_invalidated_while_the_service_hangs()
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_response_with_max_age_0_is_served_only_in_place_of_a_failure() {
+async fn a_cached_response_with_max_age_0_is_served_only_if_the_service_fails() {
     let with_options = || layer().stale_if_error(600 * SECOND).stale_while_revalidate(600 * SECOND);
     for (layer, headers, is_covered) in [
         (layer(), "cache-control: max-age=0, stale-if-error=600", true),

@@ -80,7 +80,7 @@ async fn enabling_the_idempotent_handler_option_needs_two_deploys_to_avoid_doubl
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_rollback_must_wait_between_deploys_until_retries_end_to_avoid_double_charges() {
+async fn rolling_back_the_idempotent_handler_option_needs_a_pause_to_avoid_double_charges() {
     let remove_option = &[SetsOption, StoresKey];
     let wait = &[StoresKey];
     let restore_handler = &[StoresKey, IgnoresKey];

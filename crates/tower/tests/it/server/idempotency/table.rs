@@ -1,4 +1,5 @@
-//! Checks that a full table reports exactly how long a new key has to wait.
+//! Checks that a full `IdempotencyTable` reports exactly how long a request with a new idempotency
+//! key has to wait.
 
 use std::time::Duration;
 
@@ -56,7 +57,7 @@ proptest! {
 }
 
 #[test]
-fn a_claim_gets_no_retry_time_if_the_largest_response_could_never_fit() {
+fn a_table_too_small_for_the_largest_response_rejects_keys_without_a_retry_time() {
     let small_share = IdempotencyTable::new(1 << 20, 1000);
     assert!(matches!(claim(&small_share, 0, 0), Claim::ShareFull(None)));
 

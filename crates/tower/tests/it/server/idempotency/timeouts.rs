@@ -76,7 +76,8 @@ fn scene() -> impl Strategy<Value = Scene> {
     )
 }
 
-/// Returns a service with the documented order of layers.
+/// Returns a payment service whose middleware layers are in the order that the documentation
+/// recommends.
 fn payments(scene: &Scene, charges: Arc<AtomicU32>, bulkhead: Bulkhead) -> Router {
     let Scene { limit, charge, .. } = *scene;
     let pay = async move |Extension(deadline): Extension<Deadline>| {
@@ -125,8 +126,8 @@ async fn play(scene: Scene) {
     assert_eq!(charges.load(SeqCst), 1);
     assert_eq!(bulkhead.available(), 4);
 
-    // Only the handler's own limit and `handler_timeout` can interrupt a charge. The server's outer
-    // timeout and the clients' timeouts must not.
+    // Only `scene.limit` and `handler_timeout` may interrupt a charge. The server's outer timeout
+    // and the clients' timeouts must not.
     let shortest = match scene.limit {
         Limit::Own(time) | Limit::Layer(time) | Limit::Policy(time, _) => {
             time.min(scene.handler_timeout)

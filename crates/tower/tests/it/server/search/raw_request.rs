@@ -1,4 +1,4 @@
-//! Requests in many of the forms that a client can write, including some that HTTP forbids.
+//! Raw HTTP requests in many of the forms that a client can send, including some that HTTP forbids.
 
 use std::fmt::{self, Write};
 use std::net::SocketAddr;

@@ -62,9 +62,9 @@ fn is_limited(path: &str) -> bool {
     LIMITED_PATHS.contains(&path) || path.starts_with("/reset/")
 }
 
-/// Returns the layer for all requests, and the layer for each limited route. The limit is per
-/// `x-account` header, so that each random test case can use a new account whose limit is still
-/// unused.
+/// Returns two layers: one to wrap the whole service, and one to wrap each limited route. The limit
+/// is per `x-account` header, so that each random test case can use a new account whose limit is
+/// still unused.
 fn layers(setup: Setup) -> (RateLimitLayer, RateLimitLayer) {
     let limiter = RateLimiter::new(TokenBucket::per_day(LIMIT));
     let layer = RateLimitLayer::by_key(limiter, |request| {
