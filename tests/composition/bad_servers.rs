@@ -126,7 +126,7 @@ async fn after_a_total_outage_a_stream_closes_the_breaker_before_the_stream_ends
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_breaker_counts_a_broken_body_as_a_failure_and_a_running_stream_as_a_success() {
+async fn the_breaker_counts_a_broken_body_as_a_failure_and_a_long_running_stream_as_a_success() {
     let network = Network::new(1, Algorithm::RoundRobin, false);
     let counts = || (network.breaker().stats().calls, network.breaker().stats().failures);
 

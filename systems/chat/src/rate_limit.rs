@@ -78,8 +78,8 @@ impl RateLimits {
             // Rejecting a command is cheap, so this limit slows a user's sockets down only if the
             // user causes a flood of rejections.
             rejections: RateLimiter::new(TokenBucket::per_second(1000).burst(2000)),
-            // The queue is long enough for all members of a large group to write at once. A write
-            // waits here for up to 10 s, as long as it would wait for the database.
+            // The queue is long enough for all members of a large group to write at once. Its 10 s
+            // timeout matches the longest wait for the database.
             writers: writers.queue(10_000, Duration::from_secs(10)).build(),
         })
     }

@@ -18,7 +18,7 @@ use crate::path::FilePath;
 /// the database.
 pub(crate) const ROW: u64 = 512;
 
-/// The number of bytes in a path for which a version is charged one extra [`ROW`]. Long paths cost
+/// A version is charged one extra [`ROW`] for every `PATH_STEP` bytes in its path. Long paths cost
 /// extra because the tables and their indexes store each path seven times.
 pub(crate) const PATH_STEP: u64 = 64;
 

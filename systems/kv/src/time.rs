@@ -29,8 +29,8 @@ impl Time {
         Ok(Self { writer: Mutex::new(Writer::new(Arc::clone(&links))?), links })
     }
 
-    /// Returns the milliseconds since 1970. Uses the other nodes' time if most of them disagree
-    /// with this machine's clock.
+    /// Returns the milliseconds since 1970. Uses the other nodes' time if a majority of all clocks
+    /// disagree with this machine's clock.
     pub(crate) fn now(&self) -> u64 {
         agreed(&self.links)
     }

@@ -48,8 +48,8 @@ const COUNT_TIMEOUT: Duration = Duration::from_secs(60);
 /// rejection are about this old.
 const RETRY_AFTER: u64 = 5;
 
-/// Returns the lane for the jobs from `sender` to `recipient`. A lane is a group of jobs that gets
-/// one fair share of the queue's workers. All nodes compute the same lane.
+/// Returns the lane for the jobs from `sender` to `recipient`. A lane is a group of one sender's
+/// recipients, and gets one fair share of the queue's workers. All nodes compute the same lane.
 pub(crate) fn lane(sender: &str, recipient: &UserName) -> Client {
     let hash = Sha256::digest(format!("{sender} {recipient}"));
     let lane = u16::from_be_bytes([hash[0], hash[1]]) % LANES;

@@ -32,8 +32,8 @@ const PART: usize = 4 << 20;
 /// time grows up to [`MAX_LINGER`], because the upload would otherwise reach its limit on the
 /// number of parts.
 ///
-/// `MAX_LINGER` is shorter than [`MAX_WAIT`], so that a request can wait out another request's
-/// part.
+/// `MAX_LINGER` is shorter than [`MAX_WAIT`], so that a waiting request does not time out while
+/// another request collects a part.
 const LINGER: Duration = Duration::from_secs(2);
 const MAX_LINGER: Duration = Duration::from_secs(8);
 

@@ -13,8 +13,8 @@ use crate::service::{MS, SECOND};
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum Fault {
     None,
-    /// A query that starts during the fault never gets an answer, and holds its connection until
-    /// the query is canceled.
+    /// A query that gets its connection during the fault never gets an answer, and holds the
+    /// connection until the query is canceled.
     Failover,
     /// A query waits for the end of the fault.
     LockedTable,

@@ -58,7 +58,7 @@ fn with_a_shared_bulkhead_a_hanging_shard_can_keep_the_keys_of_other_shards_stal
 }
 
 #[test]
-fn a_bulkhead_around_loads_lets_the_pool_recover_even_without_stale_reads() {
+fn the_bulkhead_from_the_guide_lets_the_pool_recover_even_without_stale_reads() {
     seeds()
         .map(|seed| Scene { has_bulkhead: true, ..Scene::plain(seed) })
         .for_each(assert_recovery);

@@ -36,8 +36,8 @@ fn concurrent_calls_are_counted_exactly_and_five_failures_in_a_row_eject_a_backe
             scope.spawn(|| (0..CALLS).for_each(|_| pick_at(&balancer, "b").success()));
         }
 
-        // Each success must reset the count of consecutive failures, even if it falls in the same
-        // clock tick as the failure before it. Otherwise, backend `a` would be ejected.
+        // Each success must cancel out the failure before it, even if both fall in the same clock
+        // tick. Otherwise, backend `a` would be ejected.
         for _ in 0..1_000 {
             pick_at(&balancer, "a").failure();
             pick_at(&balancer, "a").success();

@@ -172,7 +172,7 @@ fn each_change_of_a_backends_health_emits_exactly_one_event() {
 }
 
 #[test]
-fn only_one_thread_gets_to_probe_an_ejected_backend() {
+fn only_one_thread_probes_an_ejected_backend_each_time_a_probe_is_due() {
     let clock = ManualClock::new();
     let balancer = builder(Algorithm::RoundRobin, 2).clock(&clock).build().expect("valid");
     eject(&balancer, "0");

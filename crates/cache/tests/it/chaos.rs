@@ -34,7 +34,8 @@ enum Code {
     Drop,
 }
 
-/// The sets of user code that can panic. Each run of the test uses one of these sets.
+/// The sets of user code that can panic. The test plays many scenarios, each with one of these
+/// sets.
 const FAULTS: [&[Code]; 6] = [
     &[],
     &[Code::Closure, Code::Clone],

@@ -85,7 +85,7 @@ async fn a_hundred_tokio_tasks_share_one_load_even_if_the_cache_is_disabled() {
 }
 
 #[test]
-fn callers_without_a_runtime_are_woken_whenever_their_shared_load_can_make_progress() {
+fn callers_without_a_runtime_are_woken_exactly_when_their_shared_load_can_make_progress() {
     let cache = Numbers::new(10);
     let clock = voussoir_cache::ManualClock::new();
     let load = |key| {

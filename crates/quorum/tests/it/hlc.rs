@@ -69,7 +69,7 @@ fn a_counter_overflow_carries_into_the_next_millisecond_instead_of_wrapping() {
 }
 
 #[test]
-fn timestamps_issued_while_the_wall_clock_was_a_year_ahead_are_later_rejected() {
+fn timestamps_from_a_year_ahead_are_rejected_once_the_wall_clock_is_corrected() {
     let now = Nanos::from_secs(1_000);
     let year = Duration::from_secs(365 * 24 * 3600);
     let (broken, wall) = clock_at(now.saturating_add(year));

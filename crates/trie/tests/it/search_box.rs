@@ -24,8 +24,8 @@ fn top_ten(table: &[Row<'_>]) -> impl Fn(&str) -> Vec<u64> + use<> {
     move |typed| search_box.suggest(typed).take(10).map(|hit| hit.payload()).collect()
 }
 
-/// Returns a simple search function to compare `SearchBox` with. It returns the first ten row ids
-/// from `Index::search`, followed by a fuzzy `Index::complete`.
+/// Returns a simple search function to compare `SearchBox` with. The function chains the hits of
+/// `Index::search` and of a fuzzy `Index::complete`, and returns the first ten row ids.
 fn plain_queries(table: &[Row<'_>]) -> impl Fn(&str) -> Vec<u64> + use<> {
     let mut builder = Index::builder().fold(Fold::ALL).terms(true).duplicates(Duplicates::Max);
     for &(id, name, weight) in table {

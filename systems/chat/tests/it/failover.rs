@@ -114,10 +114,10 @@ async fn clients_are_told_to_reload_after_a_failover_loses_commits() {
         }
 
         if has_jumped {
-            // Wait for the node's next check for lost commits, which runs every second. After a
-            // check, the node remembers only the messages with the newest timestamps. It must also
-            // remember the messages that it has just committed, although they look older than those
-            // from `read_from_the_future`.
+            // Wait for the node's next check for lost commits, which runs every second. A check
+            // makes the node forget messages with older timestamps. The node must still remember
+            // the messages that it has just committed, although they look older than those from
+            // `read_from_the_future`.
             tokio::time::sleep(Duration::from_millis(1200)).await;
         }
 

@@ -20,9 +20,9 @@ pub struct Account {
 }
 
 db::id!(
-    /// A counter that increases each time an account's tokens are revoked. An `Account` remembers
-    /// the value from when it was authenticated, and can no longer create tokens once the counter
-    /// has increased.
+    /// A counter that increases each time all of an account's tokens are revoked. An `Account`
+    /// remembers the value from when it was authenticated, and can no longer create tokens once the
+    /// counter has increased.
     pub(super) Generation
 );
 

@@ -102,9 +102,9 @@ fn to_ascii_digit(digit: char) -> char {
     if digit.is_ascii() || !digit.is_numeric() {
         return digit;
     }
-    // Look back at most 29 code points, because some runs of consecutive numeric code points are
-    // over 100 long. After NFKD normalization, the longest run with decimal digits is in the Brahmi
-    // script and has 30 code points, so 29 is enough.
+    // Look back at most 29 code points to limit the work, because some runs of consecutive numeric
+    // code points are over 100 long. After NFKD normalization, the longest run with decimal digits
+    // is in the Brahmi script and has 30 code points, so 29 is enough.
     let value = ('\0'..digit).rev().take(29).take_while(|char| char.is_numeric()).count() % 10;
     char::from(b'0' + value as u8)
 }

@@ -27,7 +27,7 @@ const REJECTION_DELAY: Duration = Duration::from_millis(250);
 
 /// The size in bytes above which a buffered response still counts as a running request until it has
 /// been sent. This bounds the memory for a client that never reads its responses. With the default
-/// limits, that is 8 large responses, plus 24 MiB of smaller ones.
+/// limits, that is at most 8 large responses, plus 24 MiB of smaller ones.
 const LARGE_RESPONSE: u64 = 1 << 20;
 
 pub(super) struct Admission {

@@ -24,7 +24,7 @@ use crate::routes::RouteLimits;
 const MAX_PAUSE: Duration = Duration::from_secs(30);
 
 /// The minimum average transfer rate, in bytes per second. Such a low rate is safe, because a slow
-/// upload counts against its own client's limit on concurrent requests.
+/// upload takes up only one of the concurrent requests that its own client is allowed.
 const MIN_SPEED: f64 = 1024.0;
 
 /// The deadline of a request, which is extended while the request's body is arriving. Clones share

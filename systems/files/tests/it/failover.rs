@@ -108,7 +108,7 @@ async fn after_a_failover_without_a_new_epoch_an_upload_is_unreadable_and_not_sy
 }
 
 #[tokio::test]
-async fn a_node_that_is_not_restarted_after_a_database_failover_loses_an_upload() {
+async fn a_node_not_restarted_after_a_database_failover_loses_an_upload_despite_a_new_epoch() {
     let Some(server) = Postgres::start() else { return };
     let data = server.data();
     let node = start(&data, &[]);

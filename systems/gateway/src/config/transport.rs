@@ -69,8 +69,9 @@ pub struct Timeouts {
     /// The time in which a client must send the headers of its next request.
     #[serde(deserialize_with = "duration::positive::deserialize")]
     pub request_head: Duration,
-    /// The longest allowed pause in a request body. This is also how far an upload may fall behind
-    /// the minimum rate, `bounds.upload_rate`.
+    /// How far a buffered request body may fall behind the minimum rate, `bounds.upload_rate`, and
+    /// so also its longest allowed pause. A streamed body may pause for this long or for
+    /// `response`, whichever is longer.
     #[serde(deserialize_with = "duration::positive::deserialize")]
     pub request_body: Duration,
     /// The longest that a client may pause while it reads a response.

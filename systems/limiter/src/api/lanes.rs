@@ -1,9 +1,9 @@
 //! The demo on the web page, which shows how five algorithms treat the same clicks. Each algorithm
 //! has its own row, or *lane*.
 //!
-//! The page sends the times of a visitor's clicks in one request, and we replay them with a manual
-//! clock. That way, network delays cannot change the result, and the server keeps no state for its
-//! visitors.
+//! Each request from the page has the times of all clicks in the current round, and we replay them
+//! with a manual clock. That way, network delays cannot change the result, and the server keeps no
+//! state for its visitors.
 
 use axum::Json;
 use common::{JsonBody, Problem};

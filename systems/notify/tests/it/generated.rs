@@ -32,8 +32,8 @@ const FAULTS: [Behavior; 12] = [
 ];
 
 /// The breaker configurations to choose from. The providers misbehave only for one recipient, Eve,
-/// which must not open a breaker. If a breaker did open, it would stay open for an hour, and hold
-/// up the other users' messages.
+/// and her failures must not open a breaker. If a breaker did open, it would stay open for an hour,
+/// and hold up the other users' messages.
 const BREAKERS: [&str; 3] = [
     "breaker = { consecutive_failures = 2, open_for = '1h' }",
     "breaker = { failure_rate = 0.5, min_calls = 4, open_for = '1h' }",

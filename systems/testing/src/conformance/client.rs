@@ -49,8 +49,9 @@ pub struct Client {
 pub(super) struct Exchange {
     pub(super) line: String,
     pub(super) latency: Duration,
-    /// The error message if the server did not respond in time, or sent a 429 or 503 without
-    /// `Retry-After`. Neither is acceptable, even while a fault is injected.
+    /// The error message if the connection failed, or if the server did not respond in time or sent
+    /// a 429 or 503 without `Retry-After`. None of these is acceptable, even while a fault is
+    /// injected.
     pub(super) violation: Option<String>,
 }
 

@@ -99,7 +99,7 @@ mod removals {
 
     #[ignore = "needs a quiet machine; `.ci/run long` runs it"]
     #[tokio::test]
-    async fn invalidation_bursts_do_not_disrupt_rate_limits_at_the_recommended_poll_interval() {
+    async fn rate_limits_work_after_an_invalidation_burst_at_the_recommended_poll_interval() {
         const RATE: u32 = 100;
         const WATCHED: Duration = Duration::from_secs(5);
 

@@ -57,7 +57,7 @@ proptest! {
 }
 
 #[test]
-fn a_table_too_small_for_the_largest_response_rejects_keys_without_a_retry_time() {
+fn a_table_too_small_for_the_largest_response_rejects_keys_and_gives_no_retry_time() {
     let small_share = IdempotencyTable::new(1 << 20, 1000);
     assert!(matches!(claim(&small_share, 0, 0), Claim::ShareFull(None)));
 
