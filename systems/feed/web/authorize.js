@@ -30,7 +30,7 @@ function askForConsent({ app, scopes, rights, target }) {
 
 // Passes the authorization code to the app. If the app has no address to redirect to, as with a
 // command-line client, the user has to copy the code.
-function deliverCode({ code, redirect }) {
+function passAuthorizationCodeToApp({ code, redirect }) {
   if (redirect) {
     location.assign(redirect);
     return;
@@ -42,4 +42,4 @@ function deliverCode({ code, redirect }) {
 }
 
 sendOAuthRequest("GET", "/oauth/question", askForConsent);
-$("allow").onclick = () => sendOAuthRequest("POST", "/oauth/authorize", deliverCode);
+$("allow").onclick = () => sendOAuthRequest("POST", "/oauth/authorize", passAuthorizationCodeToApp);

@@ -12,7 +12,7 @@ const DEMO_CELEBRITY_ID = "3";
 let trackedPost;
 
 // Shows the progress of a post's fan-out, until it is complete or the user publishes another post.
-async function trackDelivery(post) {
+async function showFanOutProgress(post) {
   const start = performance.now();
   trackedPost = post;
 
@@ -20,15 +20,15 @@ async function trackDelivery(post) {
     const reach = await requestJson("GET", `/reach/${post.id}`);
     if (trackedPost !== post) return;
 
-    if (reach.delivery === "pulled") showPulledReach(post.account.acct, reach);
-    else showPushedReach(post.account.acct, reach, performance.now() - start);
+    if (reach.delivery === "pulled") showPulledPostStatus(post.account.acct, reach);
+    else showPushedPostStatus(post.account.acct, reach, performance.now() - start);
 
     if (reach.delivery !== "pushing") return;
     await pause(REACH_POLL_INTERVAL_MS);
   }
 }
 
-function showPulledReach(author, { followers }) {
+function showPulledPostStatus(author, { followers }) {
   showFollowerDots(Math.min(MAX_DOTS, followers), () => "pulled");
 
   const readers = formatCount(followers, "follower");
@@ -37,7 +37,7 @@ function showPulledReach(author, { followers }) {
     `Stored once. ${readers} will pull it from ${author} when they read.`;
 }
 
-function showPushedReach(author, { followers, timelines }, elapsedMs) {
+function showPushedPostStatus(author, { followers, timelines }, elapsedMs) {
   const dots = Math.min(MAX_DOTS, followers);
   const pushedDots = (dots * timelines) / followers;
   showFollowerDots(dots, (index) => (index < pushedDots ? "pushed" : ""));
@@ -56,7 +56,7 @@ function showFollowerDots(length, classNameAt) {
 
 // Counts how many follows are served by push and by pull at a threshold. `audiences` is a sorted
 // histogram: each entry is a number of followers, and the number of users who have that many.
-function countFollows(audiences, threshold) {
+function countPushedAndPulledFollows(audiences, threshold) {
   const totals = { users: 0, pushed: 0, pulled: 0, pulledAuthors: 0, largestPush: 0 };
 
   for (const [followers, users] of audiences) {
@@ -74,8 +74,11 @@ function countFollows(audiences, threshold) {
 
 // Shows the average cost of writing a post and of reading a feed. With push, each follow costs a
 // row whenever the author posts. With pull, it costs a list whenever the follower reads.
-function showCosts(audiences, threshold) {
-  const { users, pushed, pulled, pulledAuthors, largestPush } = countFollows(audiences, threshold);
+function showWriteAndReadCosts(audiences, threshold) {
+  const { users, pushed, pulled, pulledAuthors, largestPush } = countPushedAndPulledFollows(
+    audiences,
+    threshold,
+  );
   const showBar = (id, follows, text) => {
     const percent = (100 * (users + follows)) / (users + pushed + pulled);
     $(id).textContent = text;
@@ -102,10 +105,10 @@ function setUpThresholdSlider(audiences, initialThreshold) {
   const slider = $("line");
   slider.max = thresholds.length - 1;
   slider.value = thresholds.indexOf(initialThreshold);
-  slider.oninput = () => showCosts(audiences, thresholds[slider.value]);
+  slider.oninput = () => showWriteAndReadCosts(audiences, thresholds[slider.value]);
   slider.onchange = () => request("PATCH", "/settings", { pull_from: thresholds[slider.value] });
 
-  showCosts(audiences, initialThreshold);
+  showWriteAndReadCosts(audiences, initialThreshold);
 }
 
 function setUpRankingButtons(initialRanking) {
@@ -138,7 +141,7 @@ if (role === "operator") {
   setUpThresholdSlider(settings.audiences, settings.pull_from);
 
   showFollowerDots(MAX_DOTS, () => "");
-  addEventListener("posted", (event) => trackDelivery(event.detail));
+  addEventListener("posted", (event) => showFanOutProgress(event.detail));
 
   setUpRankingButtons(settings.ranking);
   document.querySelector("aside").hidden = false;

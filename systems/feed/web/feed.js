@@ -105,7 +105,7 @@ function renderPost(entry) {
   const article = cloneTemplate("post");
 
   fillUserName(article, post.account);
-  setProperties(article, ".when", { textContent: describeEntry(entry) });
+  setProperties(article, ".when", { textContent: formatPostByline(entry) });
 
   const tag = article.querySelector(".tag");
   tag.textContent = entry.pulled ? "pulled" : "pushed";
@@ -116,7 +116,7 @@ function renderPost(entry) {
   return article;
 }
 
-function describeEntry(entry) {
+function formatPostByline(entry) {
   const post = entry.reblog ?? entry;
   const age = formatAge(post.created_at);
 

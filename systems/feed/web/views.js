@@ -116,16 +116,16 @@ async function showView(nextPageUrl) {
   });
   if (loadId !== latestLoadId) return;
 
-  showControls(name, value, page);
-  showCaption(view, value, page, performance.now() - start);
-  showItems(view, page, { append: Boolean(nextPageUrl) });
+  showViewControls(name, value, page);
+  showViewCaption(view, value, page, performance.now() - start);
+  showViewItems(view, page, { append: Boolean(nextPageUrl) });
 
   const [newestItem] = page.items;
   if (name === "notifications" && !nextPageUrl && newestItem) markAsRead(newestItem.id);
 }
 
 // Updates the tabs, the search box, the form for new posts, and the profile.
-function showControls(viewName, value, { error, profile }) {
+function showViewControls(viewName, value, { error, profile }) {
   markPressed($("tabs"), viewName);
 
   const isTypingQuery = document.activeElement === $("query");
@@ -138,7 +138,7 @@ function showControls(viewName, value, { error, profile }) {
   if (profile) showProfile(profile.user, profile.relationship);
 }
 
-function showCaption(view, value, { items, isUnranked, error }, elapsedMs) {
+function showViewCaption(view, value, { items, isUnranked, error }, elapsedMs) {
   const hasCaption = view.canPost || view.title;
   $("caption").hidden = Boolean(error) || !hasCaption;
   $("title").textContent = view.title?.(value) ?? "";
@@ -147,7 +147,7 @@ function showCaption(view, value, { items, isUnranked, error }, elapsedMs) {
   $("timing").textContent = isUnranked ? `No ranking, so newest first · ${timing}` : timing;
 }
 
-function showItems(view, { items, nextUrl, error }, { append }) {
+function showViewItems(view, { items, nextUrl, error }, { append }) {
   $("posts").dataset.empty = error?.message ?? view.emptyText;
 
   const articles = items.map(view.render);
@@ -231,7 +231,7 @@ function idempotencyKeyFor(context) {
 }
 
 // Uploads a file unless this author has already done so, and returns its media id.
-async function uploadOnce(file, author, headers) {
+async function uploadMediaOnce(file, author, headers) {
   if (uploads.get(file)?.author !== author) {
     const form = new FormData();
     form.append("file", file);
@@ -256,7 +256,7 @@ async function publishDraft() {
   const { name, value } = currentView();
   const isReply = name === "post";
   const body = { status: $("text").value, media_ids: [], in_reply_to_id: isReply ? value : null };
-  for (const file of files) body.media_ids.push(await uploadOnce(file, author, headers));
+  for (const file of files) body.media_ids.push(await uploadMediaOnce(file, author, headers));
   const post = await callApi("POST", "statuses", body, headers);
 
   drafts.set(context, "");

@@ -96,7 +96,7 @@ async function upload(path, file, seenVersion) {
 
     const baseEtag = await retryWithStatus(row, () => findBaseEtag(path, seenVersion));
     // Chunks are named by their SHA-256, which browsers offer only over HTTPS and on localhost.
-    const uploadFile = crypto.subtle ? uploadInChunks : uploadWhole;
+    const uploadFile = crypto.subtle ? uploadInChunks : uploadWholeFile;
     const summary = await uploadFile(path, file, baseEtag, row);
     row.finish("done", summary);
   } catch (error) {
@@ -105,7 +105,7 @@ async function upload(path, file, seenVersion) {
 }
 
 async function createFolder(path) {
-  await createParents(path);
+  await createParentFolders(path);
   try {
     await request("MKCOL", `/dav${encodePath(path)}`);
   } catch (error) {
@@ -118,7 +118,7 @@ async function createFolder(path) {
 
 // Tries to create every folder above a path. This ignores the responses, because most of those
 // folders already exist. If one is still missing afterward, the caller's next request fails.
-async function createParents(path) {
+async function createParentFolders(path) {
   const names = path.split("/");
   for (let depth = 2; depth < names.length; depth++) {
     const parent = names.slice(0, depth).join("/");
@@ -209,7 +209,7 @@ async function checkFreeSpace(bytes) {
 }
 
 // Uploads a file with one WebDAV request. Returns the final status text.
-async function uploadWhole(path, file, baseEtag, row) {
+async function uploadWholeFile(path, file, baseEtag, row) {
   const segment = row.addSegment(1);
   const showProgress = (sentBytes) => {
     showSegmentProgress(segment, sentBytes / file.size);
@@ -220,7 +220,7 @@ async function uploadWhole(path, file, baseEtag, row) {
   const precondition = baseEtag ? { "if-match": `"${baseEtag}"` } : { "if-none-match": "*" };
   const headers = { ...precondition, "x-oc-mtime": Math.floor(file.lastModified / 1000) };
   await retryWithStatus(row, async () => {
-    await createParents(path);
+    await createParentFolders(path);
     await withUploadSlot(() => putWithProgress(url, file, showProgress, headers));
   });
 

@@ -117,7 +117,7 @@ function renderRing() {
 }
 
 // Asks the launcher to do something, such as to kill a node, and shows the error if that fails.
-async function sendAction(action) {
+async function sendActionToLauncher(action) {
   try {
     await fetchJson("/actions", {
       method: "POST",
@@ -171,7 +171,10 @@ function createButtonCell(node, index) {
   if (node.state === "gone" || !node.clients) return cell;
 
   const addButton = (textContent, action) => {
-    cell.append(" ", element("button", { textContent, onclick: () => sendAction(action) }));
+    cell.append(
+      " ",
+      element("button", { textContent, onclick: () => sendActionToLauncher(action) }),
+    );
   };
   if (node.runs) addButton("kill -9", { kill: index });
   else addButton("start", { start: index });
@@ -255,7 +258,7 @@ function renderClientPort() {
   $("port").textContent = portOf(node.clients);
 }
 
-async function showSample(sample) {
+async function showClusterSample(sample) {
   previousStatusByAddress = new Map(nodes.map(({ node, status }) => [node, status]));
   secondsSincePreviousSample = (sample.time - sampleTime) / 1000 || 1;
   sampleTime = sample.time;
@@ -307,9 +310,9 @@ function subscribeToSamples() {
 
   events.addEventListener("history", (event) => {
     const latest = JSON.parse(event.data).at(-1);
-    if (latest) showSample(latest);
+    if (latest) showClusterSample(latest);
   });
-  events.addEventListener("sample", (event) => showSample(JSON.parse(event.data)));
+  events.addEventListener("sample", (event) => showClusterSample(JSON.parse(event.data)));
 }
 
 $("find").onsubmit = (event) => {
@@ -321,9 +324,9 @@ setInterval(() => {
   if (keyLookup) lookUpKey();
 }, LOOKUP_INTERVAL_MS);
 
-$("join").onclick = () => sendAction("join");
+$("join").onclick = () => sendActionToLauncher("join");
 // A partition lists the nodes to cut off from the others, so an empty list repairs the network.
-$("partition").onclick = () => sendAction({ partition: [0, 1] });
-$("repair").onclick = () => sendAction({ partition: [] });
+$("partition").onclick = () => sendActionToLauncher({ partition: [0, 1] });
+$("repair").onclick = () => sendActionToLauncher({ partition: [] });
 
 subscribeToSamples();

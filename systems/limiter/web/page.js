@@ -17,18 +17,18 @@ const TRACK_END_MS = 10400;
 
 const RULES_INTERVAL_MS = 2000;
 
-function evenlySpaced({ first, count, step }) {
+function evenlySpacedTimes({ first, count, step }) {
   return Array.from({ length: count }, (_, index) => first + index * step);
 }
 
-const WINDOW_EDGES = evenlySpaced({ first: WINDOW_MS, count: 3, step: WINDOW_MS });
+const WINDOW_EDGES = evenlySpacedTimes({ first: WINDOW_MS, count: 3, step: WINDOW_MS });
 
 const EXAMPLE_CLICKS = {
   bursts: [
-    ...evenlySpaced({ first: ROUND_START_MS, count: 12, step: 190 }),
-    ...evenlySpaced({ first: 6500, count: 7, step: 190 }),
+    ...evenlySpacedTimes({ first: ROUND_START_MS, count: 12, step: 190 }),
+    ...evenlySpacedTimes({ first: 6500, count: 7, step: 190 }),
   ],
-  steady: evenlySpaced({ first: ROUND_START_MS, count: 15, step: 400 }),
+  steady: evenlySpacedTimes({ first: ROUND_START_MS, count: 15, step: 400 }),
 };
 
 // The order must match the order of the results in the server's response.
@@ -193,14 +193,14 @@ function describeConditions({ methods, path, headers, shadow }) {
   return shadow ? `${description}, shadow` : description;
 }
 
-function describeKey(key) {
+function describeRuleKey(key) {
   return key === "all" ? "for all together" : `per ${key.replaceAll("header:", "")}`;
 }
 
 function createRuleRow(rule, [allowed, denied] = [0, 0]) {
   const cells = [
     element("td", {}, rule.name, element("small", {}, describeConditions(rule))),
-    element("td", {}, rule.limit, element("small", {}, describeKey(rule.key))),
+    element("td", {}, rule.limit, element("small", {}, describeRuleKey(rule.key))),
     element("td", {}, allowed),
     element("td", {}, rule.shadow ? `would deny ${denied}` : denied),
   ];

@@ -33,7 +33,7 @@ function measureBuffer() {
 }
 
 // Returns the download rate during the last `RATE_WINDOW_MS`, in kbit/s.
-function measureRate() {
+function measureDownloadRate() {
   const windowStart = performance.now() - RATE_WINDOW_MS;
   segmentDownloads = segmentDownloads.filter((download) => download.responseEnd > windowStart);
 
@@ -89,7 +89,7 @@ const graphs = [
     format: (seconds) => `${seconds.toFixed(1)} s`,
     minScale: 10,
   }),
-  createGraph(rateFigure, { measure: measureRate, format: formatBitrate, minScale: 250 }),
+  createGraph(rateFigure, { measure: measureDownloadRate, format: formatBitrate, minScale: 250 }),
 ];
 
 setInterval(() => {

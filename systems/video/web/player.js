@@ -83,11 +83,11 @@ async function replacePlayer(video) {
 
   // Continue at the current position, unless the clip loops. Such a clip starts again from the
   // beginning, because after a seek, the beginning would not be loaded when the clip repeats.
-  if (!newPlayer.loop) await bufferAhead(newPlayer);
+  if (!newPlayer.loop) await prebufferNewPlayer(newPlayer);
   if (isCanceled()) return;
 
   const { muted, paused } = player;
-  copySettings(player, newPlayer);
+  copyPlayerSettings(player, newPlayer);
   if (!paused) await startPlayback(newPlayer);
   if (isCanceled()) return;
 
@@ -99,13 +99,13 @@ async function replacePlayer(video) {
 }
 
 // Seeks to where the current player will be in a few seconds, and waits until it has got there.
-async function bufferAhead(newPlayer) {
+async function prebufferNewPlayer(newPlayer) {
   const seconds = player.paused ? 0 : HANDOVER_SECONDS;
   newPlayer.currentTime = player.currentTime + seconds * player.playbackRate;
   await Promise.all([waitForEvent(newPlayer, "seeked"), pause(1000 * seconds)]);
 }
 
-function copySettings(oldPlayer, newPlayer) {
+function copyPlayerSettings(oldPlayer, newPlayer) {
   newPlayer.volume = oldPlayer.volume;
   newPlayer.playbackRate = oldPlayer.playbackRate;
   for (const [index, track] of [...newPlayer.textTracks].entries()) {

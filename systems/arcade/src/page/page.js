@@ -19,7 +19,7 @@ const KEYSTONE_RADIUS = OUTER_RADIUS + 7;
 const GROUND_Y = 172;
 const CHART_HEIGHT = 40;
 const WEDGE_COUNT = 11;
-const STONES_PER_PIER = 3;
+const STONES_PER_PILLAR = 3;
 
 // Neighboring stones get different shades, which are percentages of the arch's color.
 const STONE_SHADES = [100, 78, 90, 70];
@@ -99,7 +99,7 @@ function outlineOfWedge(index) {
   ].join(" ");
 }
 
-// Returns the CSS transform that moves a wedge from the arch to the heap between the piers.
+// Returns the CSS transform that moves a wedge from the arch to the heap between the pillars.
 function fallenTransformOf(index) {
   const [x, y] = pointOnArch((INNER_RADIUS + OUTER_RADIUS) / 2, index + 0.5);
   const layer = HEAP_LAYER_BY_WEDGE[index];
@@ -111,17 +111,17 @@ function fallenTransformOf(index) {
   return `translate(${heapX - x}px, ${heapY - y}px) rotate(${degrees}deg) scale(.85)`;
 }
 
-function createWedge(index) {
+function createWedgeStone(index) {
   const wedge = createStone(outlineOfWedge(index), "wedge", Math.abs(offsetFromKeystone(index)));
   wedge.style.setProperty("--fallen", fallenTransformOf(index));
   return wedge;
 }
 
-// Returns the stones of the pier whose left edge is at `x`.
-function createPier(x) {
+// Returns the stones of the pillar whose left edge is at `x`.
+function createPillarStones(x) {
   const width = OUTER_RADIUS - INNER_RADIUS;
-  const height = (GROUND_Y - CENTER_Y) / STONES_PER_PIER;
-  return Array.from({ length: STONES_PER_PIER }, (_, row) => {
+  const height = (GROUND_Y - CENTER_Y) / STONES_PER_PILLAR;
+  return Array.from({ length: STONES_PER_PILLAR }, (_, row) => {
     const y = CENTER_Y + row * height;
     return createStone(`M${x},${y} h${width} v${height} h${-width}Z`, "pier", row);
   });
@@ -137,13 +137,13 @@ function urlOfSystem(system) {
   return token ? `${consoleUrl}#token=${token}` : consoleUrl;
 }
 
-function appendArch(system) {
+function appendArchForSystem(system) {
   const arch = cloneTemplate("arch");
   arch.dataset.id = system.name;
 
-  const piers = [CENTER_X - OUTER_RADIUS, CENTER_X + INNER_RADIUS].flatMap(createPier);
-  const wedges = Array.from({ length: WEDGE_COUNT }, (_, index) => createWedge(index));
-  arch.querySelector("svg").append(...piers, ...wedges);
+  const pillars = [CENTER_X - OUTER_RADIUS, CENTER_X + INNER_RADIUS].flatMap(createPillarStones);
+  const wedges = Array.from({ length: WEDGE_COUNT }, (_, index) => createWedgeStone(index));
+  arch.querySelector("svg").append(...pillars, ...wedges);
 
   const host = isGateway(system) ? "console" : `${system.name}.localhost`;
   arch.querySelector("h2").textContent = system.title;
@@ -160,7 +160,7 @@ function appendArch(system) {
 }
 
 // Returns the SVG path for the chart of a system's recent request rates. The chart stands on the
-// ground between the piers, with the latest rate on the right.
+// ground between the pillars, with the latest rate on the right.
 function outlineOfRateChart(systemIndex) {
   const rates = samples.map((sample) => sample[systemIndex].figures.rate);
   const maxRate = Math.max(1, ...rates);
@@ -181,7 +181,7 @@ function formatLatency(milliseconds) {
 }
 
 // Shows the request rate and the latency of a running system, and the state of any other.
-function renderFigures(arch, { state, figures }) {
+function renderRateAndLatency(arch, { state, figures }) {
   const isRunning = state === "running";
   const headline = isRunning ? Math.round(figures.rate).toLocaleString("en") : state;
   arch.querySelector(".rate b").textContent = headline;
@@ -216,10 +216,10 @@ function renderButton(button, system) {
 }
 
 function renderSystem(system, index) {
-  const arch = archesByName.get(system.name) ?? appendArch(system);
+  const arch = archesByName.get(system.name) ?? appendArchForSystem(system);
   arch.dataset.state = system.state;
 
-  renderFigures(arch, system);
+  renderRateAndLatency(arch, system);
   renderErrorBudget(arch, system);
   arch.querySelector(".history").setAttribute("d", outlineOfRateChart(index));
 

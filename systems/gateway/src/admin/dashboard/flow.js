@@ -65,7 +65,7 @@ function pointOnCurve(curve, t) {
 }
 
 // Returns the point at which a dot hits the outside of the arch, or passes through its opening.
-function contactPoint({ isDenied, lane }, arch) {
+function contactPointOnArch({ isDenied, lane }, arch) {
   if (isDenied) {
     const y = interpolate(arch.y - arch.radius * 0.5, arch.y - 8, lane);
     return { x: arch.x - arch.radius - 4, y };
@@ -107,7 +107,7 @@ function curveToTarget(start, target) {
 const hasReachedArch = (dot) => dot.progress > PROGRESS_AT_ARCH;
 
 function positionOfDot(dot, { arch, targetPositions }) {
-  const contact = contactPoint(dot, arch);
+  const contact = contactPointOnArch(dot, arch);
   if (!hasReachedArch(dot)) return pointOnCurve(curveToArch(contact, dot.lane, arch), dot.progress);
 
   const t = Math.min(dot.progress - PROGRESS_AT_ARCH, 1);

@@ -44,21 +44,21 @@ function estimateQuantile(bucketLimits, counts, quantile) {
   }
 }
 
-function addLatencies(entry, bucketLimits, recentLatencies) {
+function addLatencyQuantiles(entry, bucketLimits, recentLatencies) {
   entry.recentLatencies = recentLatencies;
   entry.p50 = estimateQuantile(bucketLimits, recentLatencies, 0.5);
   entry.p99 = estimateQuantile(bucketLimits, recentLatencies, 0.99);
 }
 
 // Adds the requests and the failures per second to an upstream or a route.
-function addRates(entry, previousCalls, seconds) {
+function addRequestRates(entry, previousCalls, seconds) {
   entry.rate = (entry.calls.requests - previousCalls.requests) / seconds;
   entry.failed = (entry.calls.failures - previousCalls.failures) / seconds;
 }
 
 // Adds the figures of the last ten seconds to an upstream or a route. `oldCalls` has its counters
 // from ten seconds ago. If there are none, everything that it has counted so far is included.
-function addRecentFigures(entry, oldCalls, bucketLimits) {
+function addRecentStats(entry, oldCalls, bucketLimits) {
   const { requests, failures, latencies } = entry.calls;
   entry.recentFailures = Math.max(0, failures - (oldCalls?.failures ?? 0));
   // Never show fewer requests than failures. A response can fail long after its request was
@@ -66,11 +66,11 @@ function addRecentFigures(entry, oldCalls, bucketLimits) {
   entry.recentRequests = Math.max(entry.recentFailures, requests - (oldCalls?.requests ?? 0));
 
   const recent = latencies.map((count, bucket) => count - (oldCalls?.latencies[bucket] ?? 0));
-  addLatencies(entry, bucketLimits, recent);
+  addLatencyQuantiles(entry, bucketLimits, recent);
 }
 
 // Adds the figures for the gateway as a whole to a sample.
-function addTotals(sample, previous, seconds) {
+function addGatewayWideStats(sample, previous, seconds) {
   sample.allowed = (sample.requests.allowed - previous.requests.allowed) / seconds;
   sample.denied = (sample.requests.denied - previous.requests.denied) / seconds;
 
@@ -83,7 +83,7 @@ function addTotals(sample, previous, seconds) {
   const latencies = Array.from({ length: bucketCount }, (_, bucket) =>
     sum(sample.upstreams.map((upstream) => upstream.recentLatencies[bucket])),
   );
-  addLatencies(sample, sample.limits, latencies);
+  addLatencyQuantiles(sample, sample.limits, latencies);
 }
 
 // Stores a sample, and derives figures from its counters: rates since the previous sample, and
@@ -96,11 +96,11 @@ function addSample(sample) {
   for (const listName of ["upstreams", "routes"]) {
     for (const entry of sample[listName]) {
       const callsIn = (earlier) => earlier?.[listName].find(({ id }) => id === entry.id)?.calls;
-      addRates(entry, callsIn(previous) ?? entry.calls, seconds);
-      addRecentFigures(entry, callsIn(old), sample.limits);
+      addRequestRates(entry, callsIn(previous) ?? entry.calls, seconds);
+      addRecentStats(entry, callsIn(old), sample.limits);
     }
   }
-  addTotals(sample, previous, seconds);
+  addGatewayWideStats(sample, previous, seconds);
 
   samples.push(sample);
   while (sample.at - samples[0].at > HISTORY_MS) samples.shift();
@@ -133,7 +133,7 @@ function renderTrafficButtons(level) {
 
 function createRouteRow(route) {
   const breaker = route.breaker ?? "closed";
-  return fillFields(cloneTemplate("route"), {
+  return fillDataFields(cloneTemplate("route"), {
     ...route,
     in_flight: `${route.in_flight}`,
     breaker: breaker === "closed" ? "" : `breaker ${humanize(breaker)}`,
@@ -166,7 +166,7 @@ function renderLatestSample() {
   const sample = samples.at(-1);
   if (!sample) return;
 
-  fillFields($("figures"), sample);
+  fillDataFields($("figures"), sample);
   renderRequestCount(sample);
   $("mark").style.stroke = colorOfLogo(sample.upstreams);
   renderTrafficButtons(sample.traffic);
@@ -256,6 +256,6 @@ for (const button of $("traffic").querySelectorAll("button")) {
 
 subscribeToSamples();
 if (parameters.has("theme")) document.documentElement.dataset.theme = parameters.get("theme");
-if (parameters.has("why")) explainRequest(parameters.get("why"));
+if (parameters.has("why")) showRequestDetails(parameters.get("why"));
 readPalette();
 requestAnimationFrame(drawFrame);

@@ -103,7 +103,7 @@ const scaleMaxByCanvas = new WeakMap();
 
 // Moves the top of a chart's scale a little toward `target`, and returns the new top. The scale
 // changes gradually so that the chart does not jump when a spike appears or scrolls out of view.
-function easeScaleMax(canvas, target) {
+function animateAxisMax(canvas, target) {
   const previous = scaleMaxByCanvas.get(canvas) ?? target;
   const scaleMax = interpolate(previous, target, SCALE_EASING);
   scaleMaxByCanvas.set(canvas, scaleMax);
@@ -193,7 +193,7 @@ function drawChart(canvas, now, samples, allSeries, options = {}) {
     .flatMap((series) => samples.map(series.getValue))
     .filter((value) => value != null);
   const peak = Math.max(minPeak, ...values);
-  const scaleMax = easeScaleMax(canvas, peak * SCALE_HEADROOM);
+  const scaleMax = animateAxisMax(canvas, peak * SCALE_HEADROOM);
   const plot = layOutPlot({ width, height, hasAxes, now, scaleMax });
 
   context.font = `11px ${FONT_FAMILY}`;

@@ -4,8 +4,8 @@
 //
 // Defines: `MANY_UPSTREAMS`, `renderUpstreams`, `chooseFlowTargets`, and `drawUpstreamCharts`.
 // Uses: `$` and `cloneTemplate` from the shared helpers; `textElement`, `sum`, `isHealthy`,
-// `colorNameOf`, `formatCount`, `formatNumber`, `formatTime`, `fillFields`, and `callAdminApi` from
-// page.js; `palette`, `withOpacity`, `drawChart`, and `drawTimeline` from paint.js.
+// `colorNameOf`, `formatCount`, `formatNumber`, `formatTime`, `fillDataFields`, and `callAdminApi`
+// from page.js; `palette`, `withOpacity`, `drawChart`, and `drawTimeline` from paint.js.
 
 // With this many upstreams or more, the page groups them by cluster.
 const MANY_UPSTREAMS = 8;
@@ -21,7 +21,7 @@ const clusterRows = new Map();
 
 // Updates a map of elements so that it has one for each item's id. Existing elements are kept, so
 // that their buttons do not lose the focus or a click.
-function syncElements(elements, items, createElement) {
+function syncElementsById(elements, items, createElement) {
   const ids = new Set(items.map((item) => item.id));
 
   for (const [id, node] of elements) {
@@ -119,7 +119,7 @@ function renderUpstreamCard(upstream) {
   card.querySelector("[data-f=kill]").hidden = running === undefined;
 
   const namesCluster = cluster !== "default" && upstreamCards.size < MANY_UPSTREAMS;
-  fillFields(card, {
+  fillDataFields(card, {
     ...upstream,
     in_flight: `${upstream.in_flight}`,
     address: namesCluster ? `${address} · ${cluster}` : address,
@@ -137,7 +137,7 @@ function renderClusterRow({ id, members, healthyOfTotal, rate, failed }, positio
   row.style.order = position;
 
   const rates = `${formatNumber(rate)}/s · ${formatNumber(failed)}/s failed`;
-  fillFields(row.firstElementChild, { id, summary: `${healthyOfTotal} healthy · ${rates}` });
+  fillDataFields(row.firstElementChild, { id, summary: `${healthyOfTotal} healthy · ${rates}` });
 
   const squares = members.map((member) => textElement("i", "", colorNameOf(member)));
   row.querySelector(".servers").replaceChildren(...squares);
@@ -145,8 +145,8 @@ function renderClusterRow({ id, members, healthyOfTotal, rate, failed }, positio
 
 function renderUpstreams(upstreams) {
   const clusters = summarizeClusters(upstreams);
-  syncElements(clusterRows, clusters, appendClusterRow);
-  syncElements(upstreamCards, upstreams, createUpstreamCard);
+  syncElementsById(clusterRows, clusters, appendClusterRow);
+  syncElementsById(upstreamCards, upstreams, createUpstreamCard);
 
   upstreams.forEach(renderUpstreamCard);
   leastHealthyFirst(clusters).forEach(renderClusterRow);
