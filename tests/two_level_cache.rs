@@ -1,4 +1,4 @@
-//! Tests the guide's two-level cache with two nodes.
+//! Tests the guide's two-level cache, mostly with two nodes.
 #![cfg(unix)]
 
 use std::env;

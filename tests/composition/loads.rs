@@ -57,8 +57,7 @@ async fn dropped_callers_leak_no_permit_and_do_not_block_later_calls() {
 #[tokio::test(start_paused = true)]
 async fn unpolled_futures_do_not_block_other_calls() {
     let service = Service::new();
-    // While the loop body awaits another key, nobody polls the five calls that the stream has
-    // buffered.
+    // While the loop body awaits another key, nobody polls the calls that the stream has buffered.
     let mut pages = pin!(stream::iter(0..50).map(|key| service.get(1, key)).buffer_unordered(5));
     progresses(async {
         while let Some(page) = pages.next().await {

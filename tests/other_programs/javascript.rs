@@ -1,4 +1,4 @@
-//! Checks that serialized values survive JavaScript's `JSON.parse` and `JSON.stringify`.
+//! Checks which serialized values survive JavaScript's `JSON.parse` and `JSON.stringify`.
 
 use std::process::Command;
 
@@ -18,7 +18,7 @@ fn survives<T: Serialize + DeserializeOwned + PartialEq>(value: &T) -> bool {
 }
 
 #[test]
-fn javascript_does_not_round_serialized_ids_ranges_and_clocks() {
+fn javascript_rounds_large_plain_integers_but_not_our_id_and_time_types() {
     let Some(()) = require(&["node", "--version"]) else { return };
     let large = (1_u64 << 62) + 1;
     let actor = ActorId::from_bits(large);

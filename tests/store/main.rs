@@ -8,8 +8,8 @@
 //!   over nodes".
 //! * `cart.rs` adds siblings, deletions, and the removal of tombstones.
 //!
-//! As you read, skip the branches that depend on `makes(Mistake::…)`. Each `Mistake` leaves out one
-//! step or rule, so that a test can show what goes wrong without it.
+//! As you read, skip the branches that depend on `makes(Mistake::…)`. Each `Mistake` skips a step
+//! or breaks a rule, so that a test can show what then goes wrong.
 //!
 //! The other files test the store. `troubles.rs` generates random histories, `check.rs` checks what
 //! the clients see, and `histories.rs` combines the two. Situations that random histories rarely

@@ -2,7 +2,7 @@
 
 use crate::switch::Step;
 
-/// One step or rule that the store leaves out.
+/// A step that the store skips, or a rule that it breaks.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum Mistake {
     // Mistakes in the steps of the guide's chapter "Spread keys over nodes".

@@ -295,7 +295,8 @@ impl RandomRings {
         self.changed(nodes)
     }
 
-    /// Returns a ring that differs from `nodes` by up to six changes.
+    /// Makes up to six random changes to `nodes`, adds nodes if fewer than `min_nodes` are left,
+    /// and returns the resulting ring.
     pub(crate) fn changed(&mut self, mut nodes: Vec<Node>) -> Ring {
         for _ in 0..self.random.u8(1..=6) {
             let at = self.random.usize(..nodes.len());

@@ -1,9 +1,9 @@
 //! Picking one of ten backends and ending the call, compared with `tower` and `weighted-rs`.
 //!
-//! The baseline is a hand-written list in a `Mutex`, which counts calls in flight but has no
-//! weights, health checks, or draining. `tower`'s balancer can only be used by one caller at a
-//! time. None of the alternatives eject backends, so we turn ejection off except in the row "round
-//! robin, defaults".
+//! In most rows, the baseline is a hand-written list in a `Mutex`, which counts calls in flight but
+//! has no weights, health checks, or draining. `tower`'s balancer can only be used by one caller at
+//! a time. None of the alternatives eject backends, so we turn ejection off except in the row
+//! "round robin, defaults".
 
 use core::cell::RefCell;
 use core::convert::Infallible;

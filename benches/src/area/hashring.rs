@@ -1,8 +1,9 @@
 //! Placing keys on nodes, compared with `pingora-ketama`, `hashring`, `maglev`, `jumphash`, and
 //! `hrw-hash`.
 //!
-//! Keys have 16 bytes, and the timings include hashing them. Rings have 160 virtual nodes per node,
-//! as in pingora and nginx. The other crates use `foldhash` if they accept a hasher.
+//! Keys have 16 bytes, and the timings include hashing them. In the timed cases, rings have 160
+//! virtual nodes per node, as in pingora and nginx, and the other crates use `foldhash` if they
+//! accept a hasher.
 
 use core::hash::{BuildHasher, Hash};
 use core::hint::black_box;

@@ -1,5 +1,6 @@
-//! Vector clocks, compared with `crdts` and `vclock`; hybrid clocks, compared with `uhlc`; and
-//! parts that no other crate has.
+//! Vector clocks, compared with `crdts` and `vclock`, and hybrid clocks, compared with `uhlc`. The
+//! write coordinator, the Merkle tree, and the encoding of clocks are measured without a
+//! comparison.
 
 use core::hint::black_box;
 use core::time::Duration;

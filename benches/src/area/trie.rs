@@ -1,8 +1,9 @@
 //! The best ten completions, compared with `fst`, a sorted list, `pruning_radix_trie`, and
 //! `weighted_trie`.
 //!
-//! The strings are those of `queries-large.tsv.zst` in the directory given with `--queries`, or
-//! synthetic. Every contestant returns owned strings, except where the row says otherwise.
+//! Most cases use the strings of `queries-large.tsv.zst` in the directory given with `--queries`,
+//! or else synthetic ones. Every contestant returns owned strings, except where the row says
+//! otherwise.
 
 use alloc::collections::BTreeMap;
 use core::hint::black_box;

@@ -110,8 +110,7 @@ pub struct Timed {
     /// The answer that every operation must give. Without this check, we could time the wrong code
     /// path, for example if a limiter started to deny requests.
     pub answer: bool,
-    /// The basic operation that any implementation has to perform. Its time is a lower bound for
-    /// the contestants' times.
+    /// A baseline, such as reading a clock, that shows roughly how fast the task could be.
     pub floor: Option<Floor>,
     /// Whether to add a row that shows the allocations per operation.
     pub allocations: bool,
@@ -148,7 +147,7 @@ impl Timed {
         self
     }
 
-    /// Sets a baseline operation, whose time is shown beside the case's rows as a lower bound.
+    /// Sets a baseline operation, whose time is shown beside the case's rows.
     #[must_use]
     pub fn floor(mut self, floor: Floor) -> Self {
         self.floor = Some(floor);

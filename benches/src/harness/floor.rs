@@ -1,5 +1,5 @@
-//! Floors, which are lower bounds on the time that any implementation of a task needs. They are
-//! measured in the same run as the implementations being compared (the contestants).
+//! Floors, which are baselines that show roughly how fast a task could be. They are measured in the
+//! same run as the implementations being compared (the contestants).
 
 use core::hint::black_box;
 use core::sync::atomic::{AtomicU64, Ordering};
@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 
 use super::case::Contestant;
 
-/// A basic operation that every implementation of a task has to perform.
+/// A basic operation that serves as the baseline for a task.
 #[derive(Clone, Copy, Debug)]
 pub enum Floor {
     /// Loads an `AtomicU64`.

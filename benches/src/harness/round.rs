@@ -1,8 +1,8 @@
 //! Times contestants in interleaved rounds.
 //!
-//! In every round, each contestant runs one short burst. Other load on the machine therefore
-//! affects all contestants alike, and the median ignores the rounds that were disturbed. The
-//! scoreboard also recreates the contestants several times, because a contestant's position in
+//! In every round, each contestant is timed for one short burst. Other load on the machine
+//! therefore affects all contestants alike, and the median ignores the rounds that were disturbed.
+//! The scoreboard also recreates the contestants several times, because a contestant's position in
 //! memory can make it twice as slow as an identical one.
 
 use core::hint::spin_loop;
@@ -263,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn wrong_answers_are_noticed_with_any_number_of_threads() {
+    fn wrong_answers_are_noticed_with_one_or_two_threads() {
         // The first thread to finish stops the others, so make wrong answers frequent enough that
         // every thread meets one.
         let contestant = Contestant::each("rarely wrong", |index| index % PIECES != 7);

@@ -75,7 +75,8 @@ impl Unit {
     }
 }
 
-/// One row of the scoreboard. Its fields are written to the JSON file under the same names.
+/// One row of the scoreboard. Except for `invalid`, its fields are written to the JSON file under
+/// the same names.
 #[derive(Clone, Debug, Serialize)]
 pub struct Row {
     /// The name of the group of benchmarks, such as `retry`.
@@ -93,8 +94,8 @@ pub struct Row {
     pub peer: String,
     /// `ours / best`, or null if there is no peer or the best is zero.
     pub ratio: Option<f64>,
-    /// A baseline for comparison: the result for only the work that no implementation can avoid,
-    /// such as reading a clock.
+    /// A baseline for comparison: the result for a minimal version of the task, such as only
+    /// reading a clock.
     pub floor: Option<f64>,
     /// The goal that was set before the measurement.
     pub bar: String,

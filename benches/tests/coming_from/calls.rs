@@ -249,7 +249,7 @@ async fn the_recloser_crate_opens_one_call_later_than_our_breaker() {
 }
 
 #[test]
-fn an_outage_after_healthy_calls_opens_the_breaker_as_soon_as_with_the_recloser_crate() {
+fn a_sudden_outage_opens_the_breaker_after_as_many_calls_as_with_the_recloser_crate() {
     for calls_per_second in [1, 20, 1_000, 10_000] {
         let clock = ManualClock::new();
         let theirs = Recloser::custom().error_rate(0.5).closed_len(100).open_wait(HOUR).build();

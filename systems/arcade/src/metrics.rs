@@ -22,8 +22,8 @@ pub(crate) struct Window(VecDeque<(Instant, RequestCounts)>);
 #[derive(Debug, PartialEq, Serialize)]
 pub(crate) struct Metrics {
     rate: f64,
-    /// The P99 latency in milliseconds, rounded up to the bound of its histogram bucket. `None` if
-    /// there were no requests.
+    /// The P99 latency in milliseconds, rounded up to the bound of its histogram bucket, and capped
+    /// at the highest bound. `None` if there were no requests.
     p99: Option<f64>,
     /// The fraction of the error budget that is left.
     budget: f64,

@@ -4,8 +4,9 @@
 //! A function that takes a `Db` runs on its own, while one that takes a `Tx` is a step in its
 //! caller's transaction.
 //!
-//! Each write to a conversation first locks the conversation's row, and holds that lock until the
-//! commit. Messages and membership changes therefore become visible in a single order.
+//! A transaction that adds a message or changes a conversation's members first locks the
+//! conversation's row, and holds that lock until the commit. Messages and membership changes
+//! therefore become visible in a single order.
 
 pub(crate) mod attachments;
 pub(crate) mod blocks;

@@ -23,8 +23,8 @@ use crate::ids::UserName;
 
 const MAX_SOCKETS_PER_USER: usize = 32;
 
-/// The longest and the shortest time between two announcements of this node's complete list of
-/// users.
+/// How often this node announces its complete list of users if nobody asks for it. `ANNOUNCE_PAUSE`
+/// is the minimum time between two announcements.
 const ANNOUNCE_EVERY: Duration = Duration::from_secs(20);
 const ANNOUNCE_PAUSE: Duration = Duration::from_millis(200);
 

@@ -51,8 +51,8 @@
 //!
 //! # Revocation
 //!
-//! After a revocation, no node accepts a new request with a token that was issued before it, and
-//! requests that are already running cannot create new tokens. Open sockets, uploads, and long
+//! Once all tokens of an account have been revoked, no node accepts a new request with one of them,
+//! and requests that are already running cannot create new tokens. Open sockets, uploads, and long
 //! polls end within 10 s.
 //!
 //! A revocation does not undo what an account has done, such as sharing a file or adding an

@@ -108,8 +108,8 @@ impl<T: Hint> Broadcast<T> {
 
     /// Wakes the readers of this node immediately, and those of the other nodes soon.
     ///
-    /// Hints arrive in the order in which they were sent. If several equal hints are waiting to be
-    /// published to Redis, only the last one is kept.
+    /// The hints from one node arrive in the order in which they were sent. If several equal hints
+    /// are waiting to be published to Redis, only the last one is kept.
     pub fn send(&self, hint: T) {
         #[cfg(feature = "redis")]
         if let Some(outbox) = &self.outbox {

@@ -2,7 +2,7 @@
 //!
 //! Shared resources, such as the database, give each client a fair share. They get the client from
 //! the task-local [`Client::current`], so handlers need not pass it around. The server sets it for
-//! each request, and a worker sets it for each job.
+//! each request, and a job worker sets it if the jobs that it runs together have one owner.
 
 use std::fmt;
 use std::sync::Arc;

@@ -109,7 +109,8 @@ pub trait Job: Serialize + DeserializeOwned + Send + 'static {
 
     /// Returns whether the job deletes data, which allows its handler to use the [disk
     /// reserve](crate::disk). A batch can only use the reserve if this is true for all its jobs.
-    /// Other handlers get [`DiskFull`](crate::db::DbError::DiskFull) when only the reserve is left.
+    /// Other handlers can get [`DiskFull`](crate::db::DbError::DiskFull) when only the reserve is
+    /// left.
     fn frees_space(&self) -> bool {
         false
     }

@@ -46,7 +46,7 @@ pub enum QuotaError {
         /// The quota in bytes.
         limit: u64,
     },
-    /// The database is not available.
+    /// The database has returned an error, or is not available.
     #[error(transparent)]
     Db(#[from] DbError),
 }

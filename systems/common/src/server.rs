@@ -10,7 +10,7 @@
 //! | [connections](Connections) | 1,024 for each network; trusted proxies have no limit | 429, and the connection closes |
 //! | rate limit | 200 per second with bursts of 1,000, by [cost](crate::routes::Route::cost) | 429 |
 //! | sizes | 16 KiB of headers, 8 KiB for a field and for the URI, 260 bytes for `Host` | 431, 414, or 400 |
-//! | open requests, until the response is sent | 32; [transfers](crate::routes::Route::transfer) have 32 of their own, and [streams](crate::routes::Route::stream) 256 | waits for 10 s, then 429 |
+//! | open requests, until the response is sent | 32; [transfers](crate::routes::Route::transfer) have 32 of their own, and [streams](crate::routes::Route::stream) 256 | waits for 10 s, then 429; a stream does not wait |
 //! | body | 256 KiB, at least 1 KiB/s, pauses of at most 30 s | 413 or 408 |
 //! | running handlers | 8 | waits for 10 s, then 429 |
 //! | deadline | 30 s until the response headers | 503 |

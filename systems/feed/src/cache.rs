@@ -151,8 +151,8 @@ fn loader_error(error: LoadError<FeedError>) -> FeedError {
     error.into_loader_error(FeedError::unavailable)
 }
 
-/// A transaction that remembers which rows it has locked. When it commits, it invalidates those
-/// rows in the caches of all nodes, so callers cannot forget an invalidation.
+/// A transaction that remembers the rows passed to `lock_user` and `lock_post`. When it commits, it
+/// invalidates those rows in the caches of all nodes, so callers cannot forget an invalidation.
 ///
 /// To avoid deadlocks, lock users first, then posts from the newest to the oldest, and then [take
 /// an id](crate::ids).

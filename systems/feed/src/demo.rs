@@ -1,5 +1,5 @@
-//! Generates the demo's users, follows, and posts. Nobody can sign in as a generated user until an
-//! operator adds an account with that user's name.
+//! Generates the demo's users, follows, and posts. Nobody can sign in as a generated user unless
+//! there is an account with that user's name.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

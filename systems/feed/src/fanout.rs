@@ -108,7 +108,7 @@ impl Job for Task {
 }
 
 pub(crate) fn spawn_workers(app: &Arc<App>, jobs: &Jobs) {
-    // Retry forever, because these jobs only fail while the database is unavailable.
+    // Retry forever, so that these jobs outlast a database outage of any length.
     let options = QueueOptions { workers: 4, attempts: u32::MAX, ..QueueOptions::default() };
     let app = Arc::clone(app);
 

@@ -2,8 +2,8 @@
 //!
 //! A client polls for "everything after the newest id that I have seen" (`min_id`). If each node
 //! made its own ids, a slow transaction could commit id 7 after a client has seen id 8, and that
-//! client would never get id 7. So all ids come from one row, which a transaction keeps locked
-//! until it commits. This covers every list: posts, notifications, likes, and followers.
+//! client would never get id 7. So the ids of new posts, notifications, likes, and follows come
+//! from one row, which a transaction keeps locked until it commits.
 //!
 //! The price is that these transactions run one at a time from when they take an id until they
 //! commit. In return, nodes need no worker ids, and can keep writing while Redis is down.

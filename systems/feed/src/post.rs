@@ -19,7 +19,8 @@ pub(crate) struct Post {
     pub(crate) likes: i64,
     pub(crate) boosts: i64,
     pub(crate) replies: i64,
-    /// The sum of the weights of the post's reactions. Each weight decays as the reaction ages.
+    /// The ranking weight that reactions have added to the post. It decays over time, but undoing a
+    /// reaction does not lower it.
     pub(crate) weight: Option<DecayedWeight>,
 }
 

@@ -51,8 +51,8 @@ pub(crate) async fn store(tree: &Tree, upload: &UploadId, hash: &Hash, bytes: By
         return tree.commit(tx).await;
     }
 
-    // Enforce the quota only for a new chunk. If its row already exists, this upload repairs the
-    // chunk, and needs no extra space.
+    // Check the quota here only for a new chunk. If its row already exists, this upload repairs a
+    // chunk that may already count against the quota.
     if let Err(error) = quota::check(&tx, chunk_cost(size))
         && !db::chunks::exists(&mut tx, hash).await?
     {
@@ -123,8 +123,9 @@ async fn add(tx: &mut TreeTx, chunk: &Chunk) -> Result<bool> {
         return Ok(false);
     }
 
-    // The existing chunk is damaged or its object may be gone, so replace it. Keep the old object
-    // for a while, because backups may still need it.
+    // The chunk has a row, but `claim` did not find it usable. So either a download or `--verify`
+    // has marked it as damaged, or its object may be gone (see `db::chunks::usable`). Replace the
+    // chunk, but keep the old object for a while, because backups may still need it.
     for old in db::chunks::delete(tx, hashes).await? {
         let mut keep_until = tx.now + time::millis(tx.policy.keep_purged);
         if old.is_released {
@@ -165,9 +166,9 @@ fn charge_again(tx: &mut TreeTx, cost: u64) -> Result<()> {
     quota::charge(tx, cost)
 }
 
-/// Returns the hashes of the chunks that the owner does not have, without duplicates. The chunks
-/// that the owner does have get a hold, which keeps the garbage collection from deleting them
-/// during the upload.
+/// Returns the hashes of the chunks of which the owner has no usable copy, without duplicates. The
+/// other chunks get a hold, which keeps the garbage collection from deleting them during the
+/// upload.
 pub(crate) async fn missing(tree: &Tree, mut hashes: Vec<Hash>) -> Result<Vec<Hash>> {
     let mut tx = tree.begin().await?;
     let mut known = claim(&mut tx, &hashes).await?;

@@ -17,7 +17,8 @@ pub(crate) struct Entry {
     #[serde(rename = "etag", skip_serializing_if = "ContentId::is_empty")]
     pub(crate) content: ContentId,
     pub(crate) size: u64,
-    /// The modification time that the client has supplied, in milliseconds since the Unix epoch.
+    /// The modification time, in milliseconds since the Unix epoch. A client can supply it with an
+    /// upload. Otherwise, the server uses the current time.
     pub(crate) modified: i64,
     /// The time at which the server stored this version, in milliseconds since the Unix epoch.
     pub(crate) at: i64,
@@ -36,7 +37,7 @@ pub(crate) enum Kind {
     Folder,
     Deleted,
     /// A record of a refused deletion: a device tried to delete the path, but the server kept it
-    /// because another device had changed it.
+    /// because it had changed, or because a precondition failed.
     Kept,
 }
 
@@ -60,7 +61,7 @@ impl Entry {
         mime_guess::from_path(self.path.name()).first_raw().unwrap_or("application/octet-stream")
     }
 
-    /// Returns the modification time that the client has supplied.
+    /// Returns the modification time, rounded down to whole seconds.
     pub(crate) fn modified_time(&self) -> SystemTime {
         whole_seconds(self.modified)
     }

@@ -1,5 +1,5 @@
-//! Bulkheads for two things that the `common` crate does not limit: the memory used by uploads and
-//! downloads, and concurrent writes to one user's files.
+//! Bulkheads for what the `common` crate does not limit, such as the memory used by uploads,
+//! downloads, and listings, and concurrent writes to one user's files.
 
 use std::time::Duration;
 

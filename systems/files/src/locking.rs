@@ -51,7 +51,7 @@ pub(crate) fn conflict<'t>(tx: &'t TreeTx, new: &Lock) -> Option<&'t Lock> {
 }
 
 /// Adds a lock, which must have no [`conflict`]. Locking a path that does not exist creates an
-/// empty file, as section 7.3 requires.
+/// empty file, as WebDAV requires (RFC 4918, section 7.3).
 pub(crate) async fn add(tx: &mut TreeTx, lock: &Lock, occupant: Option<&Entry>) -> Result<()> {
     if tx.locks.len() >= MAX_LOCKS {
         return Err(Error::TooLarge { field: "locks", limit: MAX_LOCKS, unit: "locks" });

@@ -1,8 +1,9 @@
 //! Receives a whole file from a client that knows nothing about chunks.
 //!
-//! A small file is stored in one transaction. A large one is split into chunks that are stored as
-//! they arrive, and a final transaction turns them into a version. If the upload fails or is
-//! canceled, its chunks are released, so it leaves behind neither objects nor used quota.
+//! If the client announces a small size, the file is stored in one transaction. Otherwise, it is
+//! split into chunks that are stored as they arrive, and a final transaction turns them into a
+//! version. If the upload fails or is canceled, the chunks that nothing else needs are released,
+//! which frees their quota and leaves them to the garbage collection.
 
 use std::collections::BTreeMap;
 use std::mem;
@@ -92,7 +93,7 @@ impl NewFile<'_> {
         self.save(&upload.tree, tx, old, content).await
     }
 
-    /// Runs the checks before the client sends the body, to reject a doomed upload early.
+    /// Runs the checks before reading the body, to reject a doomed upload early.
     async fn check_early(&self, tree: &Tree) -> Result<()> {
         let mut tx = tree.begin().await?;
         let old = self.check(&mut tx).await?;

@@ -142,7 +142,8 @@ pub struct Balance {
     pub load_bound: Option<f64>,
     /// The name of the cookie that keeps sending a client to the same upstream (sticky sessions).
     pub cookie: Option<String>,
-    /// The zone that this gateway runs in. Upstreams in the same zone are preferred.
+    /// The zone that this gateway runs in. Unless `hash` is set, upstreams in the same zone are
+    /// preferred.
     pub zone: Option<String>,
 }
 

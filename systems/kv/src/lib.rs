@@ -3,8 +3,8 @@
 //! Its design has eight ideas:
 //!
 //! 1. `topology`: consistent hashing gives each key three replicas.
-//! 2. `read`, `write`: any node coordinates an operation on a quorum of those replicas, with read
-//!    repair. `replica` handles the coordinator's requests.
+//! 2. `read`, `write`: any node accepts an operation, and has it run on a quorum of those replicas,
+//!    with read repair. `replica` handles the coordinator's requests.
 //! 3. `record`, `time`: dotted version vectors detect concurrent writes, and a hybrid logical clock
 //!    orders them.
 //! 4. `heartbeat`, `failure_detector`: each node detects failures by itself, including hung disks

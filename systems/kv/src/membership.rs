@@ -111,9 +111,9 @@ impl Node {
         let misses_running_node = missing.keys().any(|node| self.links.is_up(node));
 
         if self.is_recovering() {
-            // If this node's data directory may have lost writes, as after restoring a backup, wait
-            // for every node, even one that is down. Any node could hold the only remaining copy of
-            // a lost write.
+            // If this node's data directory may have lost writes, as after restoring a backup, also
+            // wait for the nodes that are down. Any of them could hold the only remaining copy of a
+            // lost write.
             if !missing.is_empty() && !self.metadata.get()?.is_complete {
                 return Ok(missing);
             }

@@ -28,7 +28,7 @@ use crate::topology::NodeId;
 use handshake::Mismatch;
 pub(crate) use handshake::{Greeting, greet};
 
-/// How long a node waits for the response of a replica.
+/// How long a node normally waits for the response of a replica.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The maximum number of timeout periods that a request waits for its response. The request waits
@@ -57,8 +57,8 @@ pub(crate) struct Peers {
     pub(crate) cut_off: Mutex<Vec<NodeId>>,
 }
 
-/// The kind of traffic on a connection. Repairs have a connection of their own, so that commands do
-/// not queue behind them.
+/// The kind of traffic on a connection. Bulk transfers, such as anti-entropy and hinted handoff,
+/// have a connection of their own, so that commands do not queue behind them.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 enum Traffic {
     Commands,
@@ -146,15 +146,15 @@ impl Peers {
         Err(Failure::Indeterminate(format!("{to} does not answer")))
     }
 
-    /// Cancels the pending repair requests to a node by closing their connection.
+    /// Cancels the pending `Traffic::Bulk` requests to a node by closing their connection.
     pub(crate) fn cancel_bulk(&self, to: &NodeId) {
         if let Some(connection) = self.connections.lock().remove(&(to.clone(), Traffic::Bulk)) {
             connection.closed.cancel();
         }
     }
 
-    /// Cancels the pending repair requests to a node that has left the cluster, and removes its
-    /// entry from `strangers`.
+    /// Cancels the pending `Traffic::Bulk` requests to a node that has left the cluster, and
+    /// removes its entry from `strangers`.
     pub(crate) fn forget(&self, node: &NodeId) {
         self.cancel_bulk(node);
         self.strangers.note(node, None);

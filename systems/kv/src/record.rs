@@ -1,4 +1,5 @@
-//! One version of a value, as bytes that go to the disk and to other nodes unchanged.
+//! What a replica stores for a key. A `Record` holds the key's concurrent versions, each of which
+//! is an `Item`.
 
 use bytes::Bytes;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
@@ -117,7 +118,7 @@ impl Record {
     }
 
     /// Returns a fingerprint that is equal on two replicas if their records are equal, or `None` if
-    /// the key was never written.
+    /// the record is empty.
     pub(crate) fn version(&self) -> Option<Vec<u8>> {
         (!self.0.context().is_empty()).then(|| self.0.version_bytes())
     }

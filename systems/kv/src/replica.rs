@@ -1,5 +1,5 @@
-//! How a replica handles requests. A replica serves another node only if both have the same version
-//! of the membership list.
+//! How a replica handles requests. A replica executes another node's `Task` only if both have the
+//! same version of the membership list.
 
 use std::sync::Arc;
 

@@ -44,8 +44,8 @@ impl App {
     /// Rejects clients outside the trusted networks, because they could use up other clients'
     /// limits.
     ///
-    /// The rejection is also logged, because a proxy that is missing from `--trust` might not show
-    /// the error message to anyone.
+    /// Rejections are also logged, a few per minute at most, because a proxy that is missing from
+    /// `--trust` might not show the error message to anyone.
     pub(crate) fn authorize(&self, peer: IpAddr) -> Result<(), String> {
         if self.clients.trusts(peer) {
             return Ok(());

@@ -129,8 +129,8 @@ db::newtype!(Priority(i64));
 impl Priority {
     pub(crate) const NORMAL: Self = Self(3);
 
-    /// The highest priority. Urgent messages have their own queues, and ignore quiet hours,
-    /// digests, and the push rate limit.
+    /// The highest priority. Urgent messages ignore quiet hours, digests, and the push rate limit.
+    /// For push, SMS, and mail, they also have their own queues.
     pub(crate) const URGENT: Self = Self(5);
 
     pub(crate) fn new(number: i64) -> Option<Self> {

@@ -1,4 +1,4 @@
-//! An event fans out into one delivery for each channel.
+//! An event fans out into one delivery for each channel for which its type has a template.
 //!
 //! The templates are rendered immediately, so the sender gets an error for an unknown user, type,
 //! or field, and a later change of a template cannot break a queued message. Then one transaction

@@ -2,16 +2,15 @@
 //!
 //! Its design has eleven ideas, and each of them is one file:
 //!
-//! 1. `fanout`: an event becomes one delivery for each channel, stored together with its job (a
-//!    transactional outbox).
+//! 1. `fanout`: an event becomes one delivery for each of its channels. The deliveries are stored
+//!    together with their jobs (a transactional outbox).
 //! 2. `dispatch`: channels and urgent messages have their own queues, and concurrent jobs share
 //!    their statements.
 //! 3. `shares`: neither one sender nor one recipient can monopolize a queue (fair queueing).
-//! 4. `plan`: what happens to a delivery is a pure function of the user's settings, right before
-//!    each attempt.
-//! 5. `rate_limit`: a user gets only a few push messages per hour.
+//! 4. `plan`: right before each attempt, a pure function decides what happens to a delivery.
+//! 5. `rate_limit`: a user gets only a few non-urgent push messages per hour.
 //! 6. `digest`: messages that can wait are collected into one mail.
-//! 7. `quiet_hours`: messages are held while the user sleeps.
+//! 7. `quiet_hours`: non-urgent push, SMS, and mail messages are held while the user sleeps.
 //! 8. `failover`: a message goes to the first provider that works. Waiting for a provider uses no
 //!    attempt.
 //! 9. `provider`: each provider is behind one `Policy`, which one recipient cannot trip.

@@ -1,8 +1,8 @@
 //! Decides what happens to a delivery, such as sending it now or holding it during quiet hours. The
 //! decision is a pure function of the delivery and its `Situation`.
 //!
-//! The decision is made right before each attempt, and not when the event arrives. So an opt-out,
-//! or the start of quiet hours, also stops the messages that are queued.
+//! The decision is made right before each attempt, and not just when the event arrives. So an
+//! opt-out, or the start of quiet hours, also applies to messages that are already queued.
 
 use crate::delivery::{Channel, Delivery, State};
 use crate::user::Mode;

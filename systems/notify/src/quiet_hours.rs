@@ -1,4 +1,5 @@
-//! Holds back messages during a user's quiet hours, which are in the user's local time.
+//! Holds back non-urgent push, SMS, and mail messages during a user's quiet hours, which are in the
+//! user's local time.
 //!
 //! A held delivery has no job of its own. Instead, one job per user releases all of that user's
 //! held deliveries. When the user changes the quiet hours, one more such job is therefore enough to
@@ -19,7 +20,7 @@ use crate::user::UserName;
 
 const MINUTE: i64 = 60_000;
 
-/// The number of deliveries that one transaction releases.
+/// The maximum number of deliveries that one transaction releases.
 const RELEASED_TOGETHER: u32 = 100;
 
 #[derive(Clone, Debug, Serialize, Deserialize)]

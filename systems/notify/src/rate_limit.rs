@@ -1,4 +1,5 @@
-//! A user gets only a few push messages per hour. The others go into a digest.
+//! A user gets only a few push messages per hour. The others go into a digest. Urgent messages are
+//! exempt from this limit.
 //!
 //! The limit is a sliding window log, because a token bucket would allow almost twice as many
 //! messages in one hour. A message takes its token before the call to a provider, and returns the
@@ -33,8 +34,9 @@ pub(crate) struct PushLimit {
 impl PushLimit {
     #[cfg_attr(not(feature = "redis"), expect(unused_variables))]
     pub(crate) fn new(per_hour: u32, redis: &OptionalRedis, db: &Db) -> Result<Self, Error> {
-        // Only a sliding window log guarantees the limit for every possible hour, and with so few
-        // messages, the log stays small.
+        // Use a sliding window log, so that the limit holds in any period of 60 minutes. The log
+        // remembers when a user's recent messages were sent, which takes little memory with the
+        // default limit of 5 per hour.
         let limit = SlidingWindowLog::per_hour(per_hour);
 
         #[cfg(feature = "redis")]

@@ -91,7 +91,7 @@ impl Capacity {
     }
 
     /// Rejects a message if the queue is full or the sender has used up its share. The check uses
-    /// counts that are a few seconds old.
+    /// counts that are refreshed in the background, so they can lag behind.
     pub(crate) fn check(&self, sender: &str, queue: &str) -> Result<()> {
         let max = self.max_queued;
         let problem = if self.jobs.pending(queue) >= max {

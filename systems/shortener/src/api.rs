@@ -1,8 +1,8 @@
 //! The HTTP API. A handler validates its request, calls the domain logic or a query, and builds the
 //! response.
 //!
-//! The shared server code applies a rate limit to each route, and gives each client a fair share.
-//! The routes here only declare how many rate limit tokens a request costs. A redirect costs 1.
+//! The shared server code applies a rate limit to each route, and gives each client a fair share. A
+//! route can declare how many rate limit tokens a request costs. A redirect costs 1.
 
 mod caller;
 mod idempotency;

@@ -1,8 +1,9 @@
 //! Counting is write-behind, so a redirect does not wait for the database.
 //!
-//! The clicks on a link are merged in memory, so a viral link causes two increments per second
-//! however many clicks it gets. The queue also holds the clicks during a database outage. The price
-//! is that `kill -9` loses what is in the queue, which is normally the last half second.
+//! The clicks on a link are merged in memory, so a viral link causes about two increments per
+//! second on each node, however many clicks it gets. The queue also holds the clicks during a
+//! database outage. The price is that `kill -9` loses what is in the queue, which is normally the
+//! last half second.
 //!
 //! The exception is a link with a click limit. Its clicks are written before we respond, because
 //! the limit has to hold across all nodes.
@@ -48,8 +49,8 @@ pub(crate) struct Clicks {
 #[derive(Clone)]
 struct Tally {
     clicks: i64,
-    /// The details of each click. Each entry holds a permit for the bytes that it takes out of
-    /// [`DETAILS_CAPACITY`], until the entry is stored.
+    /// The details of those clicks for which there was room. Each entry holds a permit for the
+    /// bytes that it takes out of [`DETAILS_CAPACITY`], until the entry is stored.
     details: Vec<Arc<(Click, OwnedSemaphorePermit)>>,
 }
 

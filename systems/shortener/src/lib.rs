@@ -9,8 +9,9 @@
 //!    stale-if-error.
 //! 4. `target`: where a link leads depends only on the link, its `rules`, the `visit`, and the
 //!    time.
-//! 5. `clicks`: counting is write-behind, so a redirect does not wait for the database.
-//! 6. `statistics`: all readers of a link's statistics share one query.
+//! 5. `clicks`: counting is write-behind, so a redirect does not wait for its click to be stored,
+//!    unless the link has a click limit.
+//! 6. `statistics`: a node's readers of a link's statistics share one load from the database.
 //! 7. `retention`: nothing that anonymous clients send is stored without a bound.
 //!
 //! `api` has the HTTP routes, and `db` has all SQL. To follow a redirect, start in

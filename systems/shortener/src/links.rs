@@ -1,4 +1,5 @@
-//! A write returns when it is durable, and a change invalidates the cached link on all nodes.
+//! A write returns when it is durable, and a change invalidates the cached link. With Redis, the
+//! invalidation also reaches the other nodes.
 //!
 //! The database decides who gets a name, so nodes need no other coordination. We invalidate the
 //! cache after the commit, because a reader could otherwise reload the old row. We do not write the

@@ -133,8 +133,8 @@ impl Retention {
         Ok(())
     }
 
-    /// Deletes expired anonymous links until the number of all anonymous links is down to 90% of
-    /// `--max-public-links`. The remaining expired links keep returning 410.
+    /// Deletes expired anonymous links until none are left, or the number of all anonymous links is
+    /// down to 90% of `--max-public-links`. The remaining expired links keep returning 410.
     ///
     /// Deleting a link frees its short code, but the code can be generated again only by chance.
     /// Codes come from a counter that only goes back when a backup is restored, and a restore also

@@ -1,4 +1,4 @@
-//! Caches a link's statistics, so that all readers share one load from the database.
+//! Caches a link's statistics, so that the readers on a node share one load from the database.
 //!
 //! A viral link's statistics page is public and reloads itself, and its queries cost far more than
 //! a redirect. With a short TTL and single flight, the database load does not depend on the number

@@ -1,7 +1,8 @@
 //! Chooses the URL that a visit is redirected to. The choice depends only on the link, the visit,
 //! and the current time.
 //!
-//! A link carries its rules, so one cached entry serves all visitors, and a redirect needs no I/O.
+//! A link carries its rules, so one cached entry serves all visitors, and choosing the URL needs no
+//! I/O.
 
 use std::collections::HashSet;
 
@@ -11,8 +12,8 @@ use crate::link::Link;
 use crate::visit::Visit;
 
 /// Returns the URL to redirect a visit to: the URL of the first matching rule, or the link's own
-/// URL if no rule matches. If the link has `forward_query` set, the visit's query parameters are
-/// added.
+/// URL if no rule matches. If the link has `forward_query` set, adds those of the visit's query
+/// parameters that the URL does not already have.
 pub(crate) fn choose(link: &Link, visit: &Visit) -> String {
     let rule = link.rules.iter().find(|rule| rule.matches(visit));
     let target = rule.map_or(&link.url, |rule| &rule.long_url);

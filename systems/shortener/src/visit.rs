@@ -62,8 +62,8 @@ impl Visit {
         network.map(|network| network.to_string()).unwrap_or_default()
     }
 
-    /// Returns whether the request comes from a program instead of a person's click, for example to
-    /// build a link preview.
+    /// Returns whether the request seems to come from a program instead of a person's click, for
+    /// example to build a link preview.
     pub(crate) fn is_automatic(&self) -> bool {
         self.method != Method::GET || bots::is_automatic(&self.headers)
     }

@@ -23,8 +23,8 @@ use tower_http::cors::CorsLayer;
 
 use crate::app::App;
 
-/// The rate limit cost of a request that waits for a database commit. An autocomplete request costs
-/// 1.
+/// The rate limit cost of a search, which can wait for a database commit. An autocomplete request
+/// costs 1.
 const WRITE: u32 = 2;
 
 /// The maximum size of a request body. It is enough for a query and 20 earlier searches in any

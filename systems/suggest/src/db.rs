@@ -15,7 +15,7 @@ use common::db::{Db, DbError, Schema, Sql};
 
 pub(crate) const SCHEMA: Schema = Schema::new("suggest", &[include_str!("../migrations/1.sql")]);
 
-/// The maximum number of searches that one statement returns or deletes.
+/// The maximum size of a batch, when searches are read or deleted in batches.
 pub(crate) const BATCH: u64 = 2_000;
 
 type Result<T> = std::result::Result<T, DbError>;

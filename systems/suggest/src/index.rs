@@ -1,7 +1,7 @@
 //! Popularity decays exponentially, and a new index is built from scratch.
 //!
 //! An index is immutable and compressed. It is built from the operator's list and the stored
-//! searches, so whatever has been erased or has expired is missing from the next index.
+//! searches, so searches that have been erased or have expired do not count in the next index.
 
 use std::fs;
 use std::path::Path;

@@ -4,7 +4,7 @@
 //!
 //! 1. `suggestions`: all suggestions come from a trie in memory, so a keystroke never waits for the
 //!    database.
-//! 2. `searches`: the text of a search is stored only after enough users have searched for it
+//! 2. `searches`: the text of a new phrase is stored only after enough users have searched for it
 //!    (k-anonymity).
 //! 3. `secret`: until a phrase has enough users, the database has only keyed hashes of the phrase
 //!    and of its users (pseudonymization).

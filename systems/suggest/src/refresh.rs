@@ -2,9 +2,9 @@
 //!
 //! An operator's command, such as blocking a phrase, reaches the nodes by increasing a version in
 //! the database. A node that sees a new version reloads the blocklist, which applies immediately,
-//! and then builds a new index. Only the loops in this file reload and build, so they need no lock.
-//! The request handler for a command just wakes the loops and waits for the result. Polling
-//! continues during a build, and other requests never wait for a poll or a build.
+//! and then builds a new index. After startup, only the loops in this file reload and build, so
+//! they need no lock. The request handler for a command just wakes the loops and waits for the
+//! result. Polling continues during a build, and other requests never wait for a poll or a build.
 
 use std::path::PathBuf;
 use std::sync::Arc;

@@ -1,4 +1,5 @@
-//! The text of a search is stored only after enough users have searched for it (k-anonymity).
+//! The text of a search is stored only after enough users have searched for it (k-anonymity),
+//! unless the phrase is already on the operator's list.
 //!
 //! The database therefore does not contain a password that someone has typed into the wrong field,
 //! and a single user cannot push a phrase on everyone else. One user can have many cookies or many

@@ -1,4 +1,4 @@
-//! Corrects typos in every word of a query.
+//! Corrects the typos in a query, word by word.
 
 use std::cmp::Reverse;
 use std::iter;
@@ -7,7 +7,7 @@ use voussoir::trie::{DecayedWeight, Fuzzy, SuggesterReader, words};
 
 use crate::text::FOLD;
 
-/// The number of similar words that are tried for each word.
+/// The maximum number of similar words that are tried for each word.
 const CANDIDATES: usize = 4;
 
 /// The maximum number of words that a query can have and still be corrected. Each word costs

@@ -34,8 +34,8 @@ pub(crate) fn is_publishable(text: &str) -> bool {
         && !has_long_number(&folded)
 }
 
-/// Returns whether a character is invisible. Such characters can carry a hidden message or, like
-/// U+202E, reverse the displayed text.
+/// Returns whether a character is invisible and should be removed. Such characters can carry a
+/// hidden message or, like U+202E, reverse the displayed text.
 fn is_hidden(character: char) -> bool {
     // Keep the joiners and the variation selectors, because Persian, Indic scripts, and emoji are
     // displayed wrongly without them.

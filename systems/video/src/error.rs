@@ -1,5 +1,5 @@
-//! The error types: requests fail with problem details (RFC 9457), and background jobs fail with a
-//! `Failure`.
+//! The error types: requests fail with problem details (RFC 9457), and the processing of a video
+//! fails with a `Failure`.
 
 use common::problem::invalid;
 use common::{Error, Problem};

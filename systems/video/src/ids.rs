@@ -1,7 +1,7 @@
 //! The ids of videos, attempts, and users, and the names of objects.
 //!
-//! Video and attempt ids are random, so they do not depend on a clock, and are not reused after a
-//! backup is restored.
+//! Uploaded videos and their attempts get random ids, which do not depend on a clock, and are not
+//! reused after a backup is restored.
 
 use std::fmt;
 

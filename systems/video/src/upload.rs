@@ -1,11 +1,11 @@
 //! An uploaded video is stored in parts, so that any node can resume the upload after the last
 //! stored part.
 //!
-//! Each part is stored as an object, and then recorded in a row. A part ends when it is full, or
-//! two seconds after its first byte. The time limit matters on unreliable connections. A phone that
-//! loses its network does not close its connection. It falls silent, and resumes on a new
-//! connection long before the server times out the old one. By then, everything that has arrived is
-//! stored.
+//! Each part is stored as an object, and then recorded in a row. A part ends when it is full, when
+//! the request ends, or after a time limit, which is normally two seconds. The time limit matters
+//! on unreliable connections. A phone that loses its network does not close its connection. It
+//! falls silent, and resumes on a new connection long before the server times out the old one. By
+//! then, everything that has arrived is stored.
 
 use std::time::Duration;
 
@@ -67,8 +67,8 @@ pub(crate) struct Uploads {
     /// Limits the number of parts in memory. A request holds a permit only while it fills or stores
     /// a part, so an idle connection holds no permit.
     buffers: Bulkhead,
-    /// Lets only one request at a time write to an upload. As with `buffers`, a request holds the
-    /// permit only while it fills or stores one part.
+    /// Lets only one request on this node write to an upload at a time. As with `buffers`, a
+    /// request holds the permit only while it fills or stores one part.
     turns: Bulkhead,
 }
 

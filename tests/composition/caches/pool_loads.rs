@@ -1,4 +1,4 @@
-//! Checks that a `Cache` does not prolong the outage of a connection pool.
+//! Checks which settings keep a `Cache` from prolonging the outage of a connection pool.
 
 use std::collections::HashMap;
 use std::convert::Infallible;

@@ -197,8 +197,7 @@ async fn outdated_orders(writer: Writer) -> TestResult<u32> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_concurrent_load_caches_no_old_value_if_writers_update_the_database_first() -> TestResult
-{
+async fn a_concurrent_load_leaves_no_old_value_if_writers_update_the_cache_last() -> TestResult {
     for writer in ADVISED_WRITERS {
         assert_eq!(outdated_orders(writer).await?, 0, "{writer:?}");
     }
@@ -294,7 +293,7 @@ async fn cache_aside_keeps_an_old_value_for_one_ttl_if_the_row_changes_during_th
 }
 
 #[tokio::test(start_paused = true)]
-async fn write_through_caches_the_latest_value_only_if_writes_do_not_overlap() -> TestResult {
+async fn write_through_can_cache_an_old_value_if_writes_overlap() -> TestResult {
     let is_outdated_after = async |first_writer: Writer, second_start: Duration| {
         let names = names()?;
         let database = Database::with_ada();
@@ -356,8 +355,7 @@ async fn write_behind_needs_a_loader_that_reads_the_queue_and_a_flush_before_exi
 }
 
 #[tokio::test(start_paused = true)]
-async fn write_behind_stores_the_latest_change_only_if_writes_to_a_key_share_one_queue()
--> TestResult {
+async fn write_behind_can_lose_the_latest_change_if_two_queues_write_the_same_key() -> TestResult {
     for (is_one_queue, stored) in [(true, "Edsger"), (false, "Grace")] {
         let database = Database::with_ada();
         let new_queue = || WriteBehind::builder().build(database.clone());

@@ -113,8 +113,8 @@ struct Damage {
     repeated: u32,
 }
 
-/// Simulates `seconds` seconds, in which each process calls `keep_leased` every 10 s, and asks for
-/// an id every second.
+/// Simulates `seconds` seconds, in which each process asks for an id every second. A process that
+/// is not cut off also calls `keep_leased` every 10 s.
 fn run(database: &Database, processes: &[Process], seconds: u32) -> Damage {
     let options = SnowflakeBuilder::default()
         .clock(&database.clock)
@@ -218,7 +218,7 @@ fn a_process_stops_using_a_lost_lease_at_its_next_renewal() {
 /// Replaces the lease's fencing token (`fence`) with a plain counter. This shows that the two tests
 /// above pass only because the documented SQL raises that token to at least the current time.
 #[test]
-fn with_a_plain_counter_as_fence_a_failover_duplicates_a_worker_id_forever() {
+fn with_a_plain_counter_as_fencing_token_a_worker_id_stays_duplicated_after_a_failover() {
     let Some(db) = Postgres::start() else { return };
     let page = PAGE.replace("GREATEST(fence + 1, :now)", "fence + 1");
     let (database, processes) = lose_a_lease(&db, &page);

@@ -104,7 +104,7 @@ impl Api {
 }
 
 #[test]
-fn only_sent_attempts_cost_rate_limit_tokens_and_no_bulkhead_permit_leaks() {
+fn concurrent_calls_leak_no_rate_limit_tokens_or_bulkhead_permits() {
     let any = role!(|api: Api| [
         block_on(api.call(1, Ok(()))),
         block_on(api.call(2, Ok(()))),

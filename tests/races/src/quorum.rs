@@ -6,7 +6,8 @@ use voussoir_quorum::{Actor, DvvSet, Hlc, WriteContext};
 use crate::race::race;
 use crate::support::{Unique, clock, fast_clock};
 
-/// A replica whose threads write different keys.
+/// A replica whose threads write different keys. `times` collects the timestamps of the writes, and
+/// `dots` collects their version numbers (the counter of each write's `Dot`).
 struct Replica {
     hlc: Hlc,
     actor: Actor<u64>,
@@ -32,7 +33,7 @@ impl Replica {
 }
 
 #[test]
-fn concurrent_writes_get_unique_timestamps_and_unique_version_vector_dots() {
+fn concurrent_writes_get_unique_timestamps_and_version_numbers() {
     let writer = role!(|replica: Replica| [replica.write()]);
     race(Replica::new, &[writer; 3], |_| ());
 }

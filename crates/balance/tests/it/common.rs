@@ -67,13 +67,14 @@ pub(crate) fn assert_shares(picks: u64, shares: &[f64], mut pick: impl FnMut() -
     }
 }
 
-/// Picks the backend `id` as if the balancer had chosen it. Panics if the backend is ejected and no
-/// probe is due.
+/// Picks the backend `id` as if the balancer had chosen it. Panics if the backend accepts no call,
+/// for example because it is ejected and no probe is due.
 pub(crate) fn pick_at<T>(balancer: &Balancer<T>, id: &str) -> Pick<T> {
     balancer.pick_if(|backend| backend.id() == id).expect("the backend accepts a call")
 }
 
-/// Reports five failed calls for a backend, which is enough to eject it with the default options.
+/// Reports five failed calls for a backend. With the default options, that ejects the backend if
+/// another one is working.
 pub(crate) fn eject<T>(balancer: &Balancer<T>, id: &str) {
     (0..5).for_each(|_| pick_at(balancer, id).failure());
 }

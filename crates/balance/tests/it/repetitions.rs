@@ -1,5 +1,6 @@
-//! When a backend has several successes at the same clock reading, the balancer records the repeats
-//! without taking the backend's lock. This shortcut must not change which backends are ejected.
+//! When a backend has several successes at the same clock reading, the balancer can record the
+//! repeats without taking the backend's lock. This shortcut must not change which backends are
+//! ejected.
 
 use std::time::Duration;
 

@@ -40,7 +40,7 @@ fn counting(count: u32) -> impl Iterator<Item = Backend<AtomicU64>> {
 fn make_calls(balancer: &Balancer<AtomicU64>) {
     let picks = [
         balancer.pick(),
-        // `pick_if` fails if all backends except `1` are ejected, so fall back to `pick`.
+        // `pick_if` can fail if all backends except `1` are ejected, so fall back to `pick`.
         balancer.pick_if(|other| other.id() != "1").or_else(|_| balancer.pick()),
         balancer.pick(),
         balancer.pick_ordered(["1", "0", "2", "3", "4", "new"]),

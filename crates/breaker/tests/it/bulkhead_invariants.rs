@@ -1,5 +1,5 @@
-//! Random sequences of operations on a bulkhead, with an executor that polls a future only if it
-//! was woken.
+//! Random sequences of operations on a bulkhead, with an executor that polls a pending future again
+//! only after the future was woken.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -196,8 +196,8 @@ impl World {
 
     /// Runs the executor, and checks that no permit stays free while an eligible call is waiting.
     ///
-    /// The clock advances only if a future has been left unpolled. Otherwise, a timer could hide a
-    /// lost wake-up.
+    /// This method advances the clock only if a future has been left unpolled. Otherwise, a timer
+    /// could hide a lost wake-up.
     fn settle(&mut self) {
         self.poll_woken_calls();
         if self.has_neglected_a_call {

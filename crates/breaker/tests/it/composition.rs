@@ -202,8 +202,8 @@ async fn calls_that_wait_for_the_breaker_can_be_dropped_at_any_time() {
     assert!(events.take().iter().any(|event| matches!(event, BreakerEvent::CircuitOpen(_))));
 }
 
-/// Starts many calls, drops each one after a random time of up to `max_millis`, and checks that all
-/// permits are free afterward.
+/// Starts many calls, each with a random time limit of up to `max_millis`, and drops those that do
+/// not end in time. Then checks that all permits are free.
 async fn drop_calls(options: PolicyBuilder, max_millis: u32) {
     let policy = options
         .timeout(Duration::from_secs(30))

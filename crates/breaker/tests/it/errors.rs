@@ -176,7 +176,7 @@ proptest! {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_timeout_is_the_cause_if_a_retry_hangs_may_have_run_or_hits_the_callers_deadline() {
+async fn the_timeout_of_a_retry_can_replace_an_earlier_error_as_the_cause() {
     let options = |delay| Policy::builder().timeout(10 * SECOND).retry(Retry::new(delay));
     let patient = options(8 * SECOND).idempotent().build().unwrap();
     let cases = [

@@ -55,7 +55,7 @@ impl<F: Future> Polled<F> {
         self.future.as_mut().poll(&mut Context::from_waker(&self.waker))
     }
 
-    /// Returns whether the future was woken since its last poll.
+    /// Returns whether the future was woken since its last poll, or has not been polled yet.
     pub(crate) fn is_woken(&self) -> bool {
         self.flag.0.load(Ordering::SeqCst)
     }

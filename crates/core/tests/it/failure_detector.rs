@@ -37,7 +37,7 @@ impl Server {
 }
 
 #[test]
-fn outage_detection_takes_six_times_the_usual_gap_between_successes_but_1_s_to_6_min() {
+fn outage_detection_takes_longer_if_successes_are_rare() {
     assert_eq!(Server::new().detection_time(), SECOND, "without any success");
 
     for (gap, expected) in [(MS, SECOND), (500 * MS, 3 * SECOND), (MINUTE, 6 * MINUTE)] {

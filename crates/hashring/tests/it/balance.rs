@@ -25,7 +25,7 @@ fn load_deviation(placement: &dyn Placement) -> f64 {
 }
 
 #[test]
-fn each_nodes_share_of_the_keys_is_proportional_to_its_weight() {
+fn each_nodes_share_of_the_keys_is_roughly_proportional_to_its_weight() {
     let nodes: Vec<Node> =
         named(12).zip(1..).map(|(node, n)| node.with_weight(1 + n % 4)).collect();
     let total: u32 = nodes.iter().map(Node::weight).sum();

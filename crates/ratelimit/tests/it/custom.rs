@@ -10,8 +10,8 @@ use voussoir_ratelimit::{Key, Limit, RateLimiter, TokenBucket};
 use crate::custom_model::{CustomModel, Workload};
 use crate::{manual, retry_after, size};
 
-/// Templates for token bucket and window limits. `ada` replaces `N` with the number of tokens per
-/// hour or per day.
+/// Templates for token bucket and window limits. The function `ada` replaces `N` with the number of
+/// tokens per hour or per day.
 const FORMS: [&str; 8] = [
     "N/h",
     "N/day",
@@ -98,7 +98,7 @@ fn a_lower_limit_does_not_prolong_a_lockout_and_a_higher_limit_shortens_the_lock
 }
 
 #[test]
-fn calls_that_take_no_tokens_do_not_change_a_keys_limit() {
+fn peeking_or_refunding_with_another_limit_does_not_change_a_keys_limit() {
     let (limiter, clock) = manual("blocked");
     let fast = ada("N/s", 100);
     assert!(limiter.check_n(&ada("N/day", 5), 5).is_allowed());

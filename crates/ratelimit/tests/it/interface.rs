@@ -56,7 +56,7 @@ async fn the_take_method_denies_a_request_that_check_would_delay() {
 }
 
 #[test]
-fn a_check_of_a_known_key_does_not_allocate_with_any_plan_or_limit() {
+fn checking_the_token_bucket_of_a_known_key_does_not_allocate() {
     let (limiter, keys) = limiter_and_keys();
     for key in keys {
         let check = || assert!(matches!(limiter.check_n(&key, 1), Answer::Now(_)));

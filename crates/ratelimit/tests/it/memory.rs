@@ -53,7 +53,7 @@ fn long_keys_take_no_more_memory_than_short_ones() {
 }
 
 #[test]
-fn checking_an_existing_key_does_not_allocate() {
+fn checking_an_existing_key_against_buckets_and_window_counters_does_not_allocate() {
     let (limiter, _) = crate::manual("9/s, fixed 9/s, sliding 9/s");
     let check = || assert!(limiter.check("ada").is_allowed());
     check();

@@ -14,7 +14,7 @@ const TIMEOUT: Duration = Duration::from_millis(50);
 /// How much longer than its timeout a call may take on a busy machine.
 const SLACK: Duration = Duration::from_millis(250);
 
-/// Returns a limiter that allows every request that Redis answers, and denies all others.
+/// Returns a limiter that allows requests while Redis works, and denies them when it falls back.
 fn limiter(redis: &Redis) -> SharedLimiter {
     crate::options("1000000/s").build(redis).unwrap()
 }

@@ -20,7 +20,8 @@ pub(crate) const SOME_ERRORS: FaultKind =
 
 pub(crate) const TROUBLE: Range<Duration> = secs(5)..secs(35);
 
-/// Returns a scenario with about 1,400 calls, whose servers are nearly idle.
+/// Returns a scenario with this fault and 20 calls per second, which leaves the servers nearly
+/// idle.
 pub(crate) fn outage(servers: usize, fault: Fault) -> Scenario {
     Scenario::new().servers(servers).rate(20.0).fault(fault)
 }

@@ -17,7 +17,8 @@ fn occasional_errors() -> Simulation {
         .fault(SOME_ERRORS)
 }
 
-/// Returns a client that answers each call after exactly `latency`.
+/// Returns a client that makes one attempt per call, and does not answer until `latency` has
+/// passed.
 fn slow(cluster: Cluster, latency: Duration) -> impl AsyncFn(Call) -> bool {
     async move |call| {
         let end = Instant::now() + latency;

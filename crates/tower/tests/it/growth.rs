@@ -1,10 +1,10 @@
 //! Checks that the time to process a message grows at most linearly with its size, which an
 //! attacker can choose.
 //!
-//! For each pair of hostile headers, we compare one long message with 16 short ones of the same
-//! total size. Linear code needs the same time for both, and quadratic code up to 16 times as long
-//! for the long one. We measure this thread's CPU time, so neither the speed of the machine nor its
-//! load matters. When a layer starts to read another header, add that header to `HEADERS`.
+//! For each pair of hostile headers, we compare one long message with 16 short ones of about the
+//! same total size. Linear code needs about the same time for both, and quadratic code up to 16
+//! times as long for the long one. We measure this thread's CPU time, so the machine's load has
+//! little effect. When a layer starts to read another header, add that header to `HEADERS`.
 
 use std::convert::Infallible;
 use std::hint::black_box;

@@ -80,7 +80,7 @@ impl Service {
         LIMIT - 1 - self.limiter.peek("all").remaining()
     }
 
-    /// Waits until the server has noticed that all clients are gone.
+    /// Waits until all of the bulkhead's permits are free again. Panics after 20 s.
     async fn becomes_idle(&self) {
         let idle = async {
             while self.bulkhead.available() < PERMITS {

@@ -1,5 +1,5 @@
-//! Checks that the work to find the first hits does not grow with the size of the index, even if
-//! all weights are equal.
+//! Checks that the time to find the first hits grows much more slowly than the size of the index,
+//! even if many strings have the same weight.
 
 use std::time::{Duration, Instant};
 

@@ -63,8 +63,9 @@ fn the_case_option_implements_unicode_full_case_folding() {
         }
     }
 
-    // Case folding must change only the characters that `CaseFolding.txt` lists. Skip Korean
-    // letters and the separator (U+0000), which have special rules.
+    // Apart from normalizing to NFC, case folding must change only the characters that
+    // `CaseFolding.txt` lists. Skip Korean letters and the separator (U+0000), which have special
+    // rules.
     for row in characters
         .iter()
         .skip(1)
@@ -156,7 +157,7 @@ proptest! {
     }
 
     #[test]
-    fn canonically_equivalent_strings_get_the_same_key(text in mixed_text(), options in 1..64_u8) {
+    fn canonically_equivalent_strings_get_the_same_key_if_any_fold_option_is_on(text in mixed_text(), options in 1..64_u8) {
         let fold = fold_of(options);
         prop_assert_eq!(fold.fold(&text.nfc().collect::<String>()), fold.fold(&text));
         prop_assert_eq!(fold.fold(&text.nfd().collect::<String>()), fold.fold(&text));

@@ -1,5 +1,5 @@
-//! Compares `Fold::ALL` with the foldings of Lucene and ICU for all code points. The documentation
-//! of `Fold` shows the results.
+//! Compares `Fold::ALL` with the foldings of Lucene and ICU, for the characters that those foldings
+//! change. The documentation of `Fold` shows the results.
 //!
 //! ```text
 //! apt-get install default-jdk-headless liblucene8-java libicu4j-java liblucene3-contrib-java libicu4j-4.4-java
@@ -20,8 +20,8 @@ const PROGRAMS: [(&str, [&str; 3]); 2] = [
     ("IcuFolding.java", ["lucene3-core", "lucene3-icu", "com.ibm.icu-4.4"]),
 ];
 
-/// The name of each Lucene or ICU filter, and the number of characters that it folds differently
-/// from `Fold::ALL`.
+/// The name of each Lucene or ICU filter, and the most characters that it may fold differently from
+/// `Fold::ALL`.
 const DIFFERENCES: [(&str, usize); 9] = [
     ("ASCIIFoldingFilter", 38),
     ("ArabicNormalizationFilter", 0),
@@ -35,7 +35,7 @@ const DIFFERENCES: [(&str, usize); 9] = [
 ];
 
 /// Runs the Lucene and ICU filters. Returns, for each filter, the characters that it changes and
-/// what it turns them into. Returns `None` if a Java library is missing.
+/// what it turns them into. Returns `None` if Java or one of the libraries is missing.
 fn run_peers() -> Option<BTreeMap<String, Vec<(char, String)>>> {
     let mut peers = BTreeMap::<_, Vec<_>>::new();
     for (program, libraries) in PROGRAMS {
@@ -60,7 +60,7 @@ fn run_peers() -> Option<BTreeMap<String, Vec<(char, String)>>> {
 }
 
 #[test]
-fn folding_agrees_with_lucene_and_icu_except_for_the_documented_differences() {
+fn folding_has_at_most_the_documented_number_of_differences_from_lucene_and_icu() {
     if !is_long() {
         let reason = "the comparison with Lucene and ICU needs VOUSSOIR_LONG=1";
         return test_support::report_skipped_test(reason);

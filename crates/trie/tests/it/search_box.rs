@@ -227,7 +227,7 @@ fn closer_matches_rank_first_regardless_of_weight() {
 }
 
 #[test]
-fn a_query_with_a_word_that_the_name_lacks_does_not_match() {
+fn a_query_with_an_extra_word_does_not_match() {
     let suggest = top_ten(&[(1, "New York", 1), (2, "a b c d e f g h i", 1)]);
 
     assert!(suggest("new york hotels").is_empty());

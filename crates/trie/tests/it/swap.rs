@@ -1,4 +1,5 @@
-//! Tests that no change is lost when a suggester's index is replaced.
+//! Tests which indexes `Suggester::swap` rejects, and that it keeps the changes made since the
+//! checkpoint.
 
 use std::borrow::Cow;
 

@@ -1,5 +1,5 @@
-//! Tests single sign-on to all systems, and the links from each page to its source code and back to
-//! the arcade.
+//! Tests single sign-on to the systems that have accounts, and the links from each page to its
+//! source code and back to the arcade.
 
 use reqwest::{RequestBuilder, Response};
 use serde_json::{Value, json};

@@ -1,5 +1,5 @@
-//! The queries for conversations. Each conversation has two counters, `last_seq` and
-//! `members_version`, which tell whether its messages or its members have changed.
+//! The queries for conversations. Each conversation has two change counters: `last_seq` for its
+//! messages, and `members_version` for its members and their receipts.
 
 use common::db::{self, Db, FromRow, Row, Tx, sql};
 

@@ -149,7 +149,7 @@ async fn a_bad_frame_closes_the_websocket_with_the_matching_close_code() {
 }
 
 #[tokio::test]
-async fn an_invalid_command_gets_an_error_naming_the_field_and_stores_nothing() {
+async fn an_invalid_command_gets_a_descriptive_error_and_stores_nothing() {
     let node = start(&Data::new(), &[]);
     let (id, [eve]) = new_group(&node).await;
     let mut socket = Socket::of(&node, &eve).await;

@@ -58,7 +58,7 @@ async fn until_no_job_is_left(data: &Data) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_busy_group_of_500_does_not_delay_the_push_message_of_another_user() {
+async fn another_users_push_message_overtakes_those_of_a_busy_group_of_500() {
     // Each request takes 200 ms, so the eight workers need more than 12 s for the group's 499 push
     // messages.
     let (url, requests) = notify(async |_| sleep(Duration::from_millis(200)).await).await;
@@ -246,7 +246,7 @@ async fn a_push_message_reaches_the_notify_service_with_its_traceparent_after_a_
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_outage_of_the_notify_service_opens_the_breaker_and_postpones_push_jobs() {
+async fn push_jobs_are_postponed_while_the_notify_service_is_unreachable() {
     let data = Data::new();
     let node = start(
         &data,

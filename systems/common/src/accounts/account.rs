@@ -26,7 +26,7 @@ db::id!(
     pub(super) Generation
 );
 
-/// The hash of a token, a single-use code, or a device cookie.
+/// The hash of a token, a single-use code, a device cookie, or a client's network.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct TokenHash(pub(super) String);
 db::newtype!(TokenHash(String));
@@ -42,7 +42,8 @@ pub(super) enum Proof {
     /// A token that has no parent token.
     Token(TokenHash),
     /// A token that was created with another token or a session, and is only valid as long as that
-    /// parent is.
+    /// parent is. A third-party app's token also counts as derived, so that it cannot create other
+    /// tokens.
     Derived(TokenHash),
     /// A single-use code that has been redeemed. Tokens that are created with it inherit the code's
     /// `parent`, and are only valid as long as that parent is.

@@ -125,7 +125,7 @@ fn allow(decision: Decision) -> Result<(), AccountError> {
 
 impl Accounts {
     /// Records a browser or a network as known to the account, by its hash. If the account then has
-    /// more than `MAX_KNOWN` of that kind, the oldest one is forgotten.
+    /// more than `MAX_KNOWN` of that kind, the one that would expire first is forgotten.
     pub(super) async fn remember(
         &self,
         Account { name, generation, .. }: &Account,

@@ -1,11 +1,12 @@
 //! Revokes the tokens and sessions of an account, on all nodes.
 //!
-//! Deleting an account's tokens is not enough, because a request checks its credentials first and
-//! creates a token later. A thief who requests new tokens in a loop would have a request in flight
-//! during the deletion, and would keep the account. Each revocation therefore increments the
-//! account's *generation*. An authenticated `Account` carries the generation in which its
-//! credentials were checked, and cannot create tokens once that generation is out of date. No node
-//! caches permissions, so every node rejects the next request.
+//! To lock a thief out, deleting an account's tokens is not enough, because a request checks its
+//! credentials first and creates a token later. A thief who requests new tokens in a loop would
+//! have a request in flight during the deletion, and would keep the account. `revoke_all` therefore
+//! also increments the account's *generation*. An authenticated `Account` carries the generation in
+//! which its credentials were checked, and cannot create tokens once that generation is out of
+//! date. Tokens are looked up in the database each time, so a revoked token is rejected on every
+//! node.
 
 use std::collections::{HashMap, HashSet};
 use std::time::Duration;
@@ -93,8 +94,8 @@ impl Accounts {
     }
 
     /// Waits until the token or the password with which `account` was authenticated is no longer
-    /// valid, so that you can close its connection. Checks every 10 seconds, with one query for up
-    /// to 500 connections.
+    /// valid, so that you can close its connection. Checks every 10 seconds, in batches of up to
+    /// 500 connections.
     ///
     /// While the database is not available, the connection stays open (it fails open).
     pub async fn revoked(&self, account: &Account) {

@@ -13,7 +13,7 @@ use crate::db::sql;
 /// The `purpose` of the single-use code in a sign-in link.
 pub(super) const LINK: &str = "sign-in link";
 
-/// The names of the new accounts, each with the code for its sign-in link.
+/// The names of the accounts that were created or reset, each with the code for its sign-in link.
 #[derive(Debug)]
 #[must_use = "print the links when the address is known"]
 pub struct Welcome(Vec<(String, String)>);

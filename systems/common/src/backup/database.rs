@@ -20,8 +20,8 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
 const REFERENCED_OBJECTS: &str = "select name from referenced_objects";
 
-/// Moves all writes from SQLite's write-ahead log into its main file, so that a plain copy of a
-/// stopped system's database is complete.
+/// Moves the writes from SQLite's write-ahead log into its main file, so that a plain copy of a
+/// stopped system's database is complete. Logs a warning if another connection prevents this.
 pub(crate) async fn checkpoint(source: &Source) -> Result<(), Error> {
     let Ok(Database::Sqlite(database)) = Database::find(source) else { return Ok(()) };
 

@@ -59,7 +59,7 @@ struct Message<T> {
     hints: Vec<T>,
 }
 
-/// The hints that the other nodes have not received yet.
+/// The hints that are waiting to be published to the other nodes.
 #[derive(Debug)]
 pub(super) struct Outbox<T> {
     waiting: Mutex<Waiting<T>>,

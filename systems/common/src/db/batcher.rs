@@ -57,7 +57,8 @@ impl<I: Send + 'static, O: Send + 'static> Batcher<I, O> {
                 let others = std::iter::from_fn(|| waiting.try_recv().ok()).take(MAX_SIZE - 1);
                 let (inputs, replies) = std::iter::once(first).chain(others).unzip();
 
-                // Run the batch in its own task, so that a panic fails only this batch.
+                // Spawn the future that `run` returns, so that a panic in that future fails only
+                // this batch.
                 let outputs = tokio::spawn(run(inputs)).await;
                 reply(replies, outputs.unwrap_or_else(|panic| Err(DbError::invalid(panic))));
             }

@@ -99,9 +99,9 @@ pub(super) struct Connector {
     /// The breaker only records connection attempts, not statements, so that one client's slow
     /// statements cannot open it.
     breaker: CircuitBreaker,
-    /// Incremented when a connection is lost or stops responding. Connections of older generations
-    /// have most likely broken too, as in a failover, so they are closed rather than left to time
-    /// out one by one.
+    /// Incremented when a connection stops responding, or fails in a way that suggests an outage.
+    /// Connections of older generations have most likely broken too, as in a failover, so they are
+    /// closed rather than left to time out one by one.
     generation: AtomicU64,
 }
 

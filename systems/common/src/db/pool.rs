@@ -1,5 +1,5 @@
-//! The connection pool. It needs no size limit, because using a connection requires a permit from a
-//! fair bulkhead.
+//! The connection pool. It needs no size limit, because a statement or a transaction must get a
+//! permit from a fair bulkhead before it takes a connection.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -33,8 +33,8 @@ pub(super) struct Pool {
     /// The idle connections, with the most recently used one last.
     idle: Mutex<Vec<Connection>>,
     returned: Notify,
-    /// The time until which the pool assumes that the server is at its connection limit, and opens
-    /// no connection for requests.
+    /// The time until which the pool assumes that the server is at its connection limit. Until
+    /// then, only `dedicated` tries to open a new connection.
     full_until: Mutex<Instant>,
     /// The queue for connections while the server is full. Whoever holds this lock gets the next
     /// connection, and tokio grants the lock in the order of arrival.

@@ -1,9 +1,9 @@
 //! What a client does with a connection: one statement, or one transaction.
 //!
 //! The work runs in its own task, which holds the connection and the bulkhead permit. So even if
-//! the caller drops its future, the running statement finishes and the transaction is rolled back.
-//! The time that the statement and the rollback take counts against the client's share of the
-//! database.
+//! the caller drops its future, the running statement finishes, and a transaction that the caller
+//! has not committed is rolled back. The time that the statement and the rollback take counts
+//! against the client's share of the database.
 
 use std::time::{Duration, Instant};
 

@@ -128,8 +128,9 @@ impl Writer {
             if !is_due {
                 sleep(MAX_COMMIT_DELAY).await;
             }
-            // The commit takes a turn only so that its time is not charged to a client. So commit
-            // even if the bulkhead refuses the turn.
+            // Take the bulkhead's only permit for the commit. If a client held that permit while it
+            // waited for the commit, the bulkhead would count the wait as that client's usage. The
+            // permit only serves fairness, so commit even if the bulkhead refuses it.
             let turn = self.commit_turns.acquire_async().await;
             (self.batch.lock().await, turn)
         };

@@ -47,7 +47,7 @@ impl Attempt {
         self.0.number
     }
 
-    /// Returns whether the job becomes a dead letter if this attempt fails.
+    /// Returns whether this is the job's last attempt, so that a failure is not retried.
     pub fn is_last(&self) -> bool {
         self.0.is_last
     }
@@ -64,7 +64,7 @@ impl Attempt {
     }
 
     /// Marks this job as failed, regardless of the result that the handler returns for its
-    /// [batch](super::Jobs::spawn_batches).
+    /// [batch](super::Jobs::spawn_batches). Has no effect on a job that the handler has finished.
     pub fn fail(&self, error: impl Into<JobError>) {
         *self.0.error.lock() = Some(error.into());
     }

@@ -57,7 +57,8 @@ impl NewJob {
         Self { cost: cost.max(1), ..self }
     }
 
-    /// Sets the time before the first attempt. The job may start up to a second later.
+    /// Sets the time before the first attempt. Even an idle worker may start the job up to a second
+    /// late, because it finds delayed jobs by polling.
     pub fn delay(self, delay: Duration) -> Self {
         Self { delay, ..self }
     }

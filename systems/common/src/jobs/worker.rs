@@ -1,6 +1,6 @@
 //! Runs the jobs of one queue. Three loops run concurrently: one leases jobs, one renews the
-//! leases, and one stores the outcomes. Each loop handles all jobs that are ready for it at once,
-//! so there are fewer round trips per job as the load rises.
+//! leases, and one stores the outcomes. Each loop handles jobs in batches, so there are fewer round
+//! trips per job as the load rises.
 
 use std::collections::{HashMap, HashSet};
 use std::panic::AssertUnwindSafe;

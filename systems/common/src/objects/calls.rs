@@ -1,5 +1,5 @@
-//! The bulkhead, the timeout, and the circuit breaker around each call to the storage, and their
-//! metrics.
+//! The bulkhead, the timeout, and the circuit breaker that protect calls to the storage, and the
+//! metrics for these calls.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, LazyLock};

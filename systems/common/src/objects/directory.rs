@@ -57,7 +57,8 @@ fn final_name(name: &str) -> &str {
     }
 }
 
-/// Visits all entries below a prefix that are not directories. Follows no symbolic link.
+/// Visits the entries below a prefix that are not directories, until `visit` returns `Break`. Does
+/// not follow the symbolic links that it finds.
 fn walk<T>(
     root: &Path,
     prefix: &str,

@@ -30,7 +30,7 @@ pub struct Options {
     /// log
     #[arg(long, value_name = "MARK")]
     pub take_over_objects: Option<String>,
-    /// Timeout for the storage to answer a call or to accept 8 MiB, such as 30s [default: 10s]
+    /// Timeout for one call to the object storage, such as 30s [default: 10s]
     #[arg(long, value_name = "DURATION", value_parser = voussoir::duration::parse)]
     pub objects_timeout: Option<Duration>,
     /// Disk space that uploads must leave free, such as 500MB [default: 128 MiB, or an eighth of a
@@ -89,8 +89,8 @@ impl Options {
             (Arc::new(store), Some(directory))
         };
 
-        // Keep twice as much space free as the database does, so that uploads stop before database
-        // writes do.
+        // By default, keep twice as much space free as the database does, so that uploads stop
+        // before database writes do.
         let default_reserve = 2 * directory.as_deref().map_or(0, disk::reserve_of);
 
         Ok(Shared {
@@ -106,9 +106,9 @@ impl Options {
 }
 
 impl Objects {
-    /// Opens an existing directory or `s3://bucket/prefix` for a backup or a test. Does not check
-    /// which database owns the location, so nothing keeps the caller from deleting another
-    /// database's objects.
+    /// Opens an existing directory or `s3://bucket/prefix` for a test. Does not check which
+    /// database owns the location, so nothing keeps the caller from deleting another database's
+    /// objects.
     ///
     /// # Errors
     ///

@@ -31,8 +31,8 @@ pub(super) struct Shares {
     /// Like `open`, but for routes that transfer large bodies. A transfer can take hours, so other
     /// requests must not queue behind it.
     transfers: Bulkhead,
-    /// Limits the requests whose handler is running, as opposed to waiting for the client. This
-    /// bounds the work that the node does at once.
+    /// Limits the ordinary requests whose handler is running, as opposed to waiting for the client.
+    /// This bounds the work that the node does at once.
     running: Bulkhead,
     streams: Bulkhead,
     monitoring: Bulkhead,
@@ -88,9 +88,9 @@ impl Shares {
         }
 
         let rate = if info.is_service() { &self.services } else { &self.clients };
-        // Count monitoring routes under a separate key. All requests through an untrusted proxy
-        // count as the proxy's own, so a flood of them would otherwise make the proxy's health
-        // checks fail.
+        // Count monitoring routes under a separate key. An untrusted proxy looks like a single
+        // client, so without this key, a flood of forwarded requests would use up the rate limit
+        // that the proxy's health checks need.
         let key = (info.client().as_str(), route.kind == Kind::Monitoring);
         // Cap the cost at the limit's capacity. Otherwise, a low limit would make expensive routes
         // unusable.

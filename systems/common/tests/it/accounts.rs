@@ -164,7 +164,7 @@ async fn only_operators_add_accounts() {
 }
 
 #[tokio::test]
-async fn an_authorization_code_works_once_and_a_token_works_until_expired_or_revoked() {
+async fn used_codes_and_expired_or_revoked_tokens_are_rejected() {
     let System { accounts, db, .. } = &System::start().await;
     let bob = accounts.without_proof("bob").await.unwrap();
     let code = accounts.issue_code(&bob, "access").await.unwrap();
@@ -461,7 +461,7 @@ async fn password_guessing_cannot_lock_out_a_known_browser_or_network() {
 }
 
 #[tokio::test]
-async fn verified_tokens_of_an_account_share_one_rate_limit_and_services_get_a_higher_one() {
+async fn verified_tokens_count_against_the_rate_limit_of_their_account() {
     let limits = ServerOptions { client_rate: "3/day".parse().unwrap(), ..Default::default() };
     let system = System::start_node(Data::new(), limits).await;
     system.accounts.add("shop", Role::Service, None).await.unwrap();

@@ -118,7 +118,7 @@ async fn a_hint_that_a_connection_sends_during_shutdown_still_reaches_other_node
 }
 
 #[tokio::test]
-async fn queued_hints_are_sent_in_order_without_duplicates_and_a_flood_still_wakes_watchers() {
+async fn queued_hints_are_sent_in_order_without_duplicates() {
     let Some(server) = Server::start("", &[]).await else { return };
     let url = format!("redis://127.0.0.1:{}", server.port);
     let (sender, _) = open(Some(&url));

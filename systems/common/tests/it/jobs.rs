@@ -152,7 +152,7 @@ async fn a_running_attempt_renews_its_lease_and_is_canceled_when_the_lease_is_lo
 }
 
 #[tokio::test]
-async fn a_hanging_last_attempt_triggers_on_give_up_and_stale_attempts_cannot_finish() {
+async fn an_old_attempt_cannot_finish_a_retried_dead_letter() {
     let data = Data::new();
     let db = open(&data).await;
     enqueue(&db, [number(7)]).await;
@@ -254,7 +254,7 @@ async fn max_per_owner_limits_running_jobs_across_all_nodes() {
 }
 
 #[tokio::test]
-async fn dead_letters_can_be_listed_retried_and_deleted_and_do_not_count_as_pending_jobs() {
+async fn dead_letters_can_be_listed_retried_and_deleted() {
     let data = Data::new();
     let db = open(&data).await;
     enqueue(&db, (0..1150).map(|n| number(n).queue(if n < 1100 { "sms" } else { "mail" }))).await;

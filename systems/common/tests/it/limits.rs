@@ -506,7 +506,7 @@ async fn transfer_routes_have_a_concurrency_limit_separate_from_ordinary_request
 }
 
 #[tokio::test]
-async fn only_a_trusted_proxy_keeps_an_idle_connection_for_minutes() {
+async fn only_a_trusted_proxy_can_keep_a_connection_idle_for_100_seconds() {
     let site = Site::start(ServerOptions::default(), Routes::new().route("/", get(()))).await;
     let ask = async |socket: &mut TcpStream| {
         socket.write_all(b"GET / HTTP/1.1\r\nhost: a\r\n\r\n").await.unwrap();

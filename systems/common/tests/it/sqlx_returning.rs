@@ -24,9 +24,10 @@ async fn blocks(reserve: impl AsyncFn(&SqlitePool) -> Option<i64>) -> [Option<i6
     backup.execute("SELECT * FROM counters").await.unwrap();
     let first = reserve(&writer).await;
 
-    // `reserve` can get its `RETURNING` row before SQLite tries to commit. Run another statement on
-    // the writer's only connection, to make sure that the commit has been attempted before the
-    // reader's transaction ends.
+    // `reserve` can get its `RETURNING` row before SQLite tries to commit. If the reader's
+    // transaction ended before that attempt, the commit would succeed, and there would be no
+    // failure to test. So wait for the attempt, by running another statement on the writer's only
+    // connection.
     writer.execute("SELECT 1").await.unwrap();
     backup.rollback().await.unwrap();
 
@@ -34,7 +35,7 @@ async fn blocks(reserve: impl AsyncFn(&SqlitePool) -> Option<i64>) -> [Option<i6
 }
 
 #[tokio::test]
-async fn only_fetch_all_reports_a_failed_commit_and_avoids_duplicate_id_blocks() {
+async fn fetch_all_reports_a_failed_commit_unlike_fetch_one_and_fetch_optional() {
     assert!(include_str!("../../../../src/guide/ids.md").contains(RESERVE));
     let query = || sqlx::query_scalar::<_, i64>(RESERVE).bind(100);
 

@@ -1,4 +1,4 @@
-//! Turns ids into Mastodon's JSON. The number of queries does not depend on the number of ids.
+//! Turns ids into Mastodon's JSON. The rows are loaded in batches, instead of one query per id.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;

@@ -9,8 +9,8 @@ use crate::user::UserId;
 
 /// Stores the notification for each of `recipients`, except for the user who caused it.
 ///
-/// A recipient gets at most one notification for each sender, kind, and post, so nobody can pester
-/// them by liking or following repeatedly. If the notification is not about a post, `post` is
+/// A recipient has at most one notification for each sender, kind, and post, so liking or following
+/// repeatedly does not pile up notifications. If the notification is not about a post, `post` is
 /// stored as 0, because the unique index would not treat two nulls as duplicates.
 pub(crate) async fn insert(
     tx: &mut Tx,

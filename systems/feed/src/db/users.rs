@@ -85,7 +85,7 @@ pub(crate) async fn newest(db: &Db, Range { offset, limit }: Range) -> Result<Ve
     db.all(sql!(select, limit, offset)).await
 }
 
-/// Returns the users who have posted most recently.
+/// Returns a page of users, starting with those who have posted most recently.
 pub(crate) async fn active(db: &Db, Range { offset, limit }: Range) -> Result<Vec<UserId>> {
     let select =
         "select id from users order by last_posted desc, id desc limit :limit offset :offset";

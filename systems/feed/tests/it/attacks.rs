@@ -68,7 +68,7 @@ async fn an_unsupported_visibility_never_becomes_a_public_post() {
 }
 
 #[tokio::test]
-async fn the_error_for_invalid_input_names_the_field_or_the_exceeded_limit() {
+async fn the_error_for_invalid_input_says_what_is_wrong() {
     let site = Site::start(EMPTY).await;
     let ada = site.user("ada").await;
     let form = |body: &str| ada.request("POST", "statuses").body(body.to_owned());

@@ -9,8 +9,8 @@ use tokio::sync::watch;
 
 use crate::support::{EMPTY, FEED, IMAGE, Site, User, id};
 
-/// The requirement allows a delay of 1 s, or 5 s while Redis is frozen. This test is stricter, so
-/// that it needs no clock: the very first request after the deletion must not show the post.
+/// This test allows no delay, so it needs no clock: the very first request after the deletion must
+/// not show the post.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_deleted_post_is_gone_on_all_nodes_immediately_even_while_redis_is_frozen() {
     let Some((site, is_frozen)) = two_nodes().await else { return };

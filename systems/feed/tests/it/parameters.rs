@@ -163,7 +163,7 @@ fn the_readme_names_each_ignored_parameter() {
 }
 
 #[tokio::test]
-async fn paginated_endpoints_list_the_newest_event_first_and_honor_cursors() {
+async fn paginated_endpoints_list_the_newest_item_first_and_honor_cursors() {
     let site = Site::start(EMPTY).await;
     let ada = site.user("ada").await;
     let mut fans = Vec::new();

@@ -7,7 +7,7 @@ use testing::{answer, ok};
 use crate::support::{EMPTY, Site, User, id, ids};
 
 #[tokio::test]
-async fn reactions_count_once_and_can_be_taken_back() {
+async fn repeated_likes_and_boosts_count_once_and_can_be_taken_back() {
     let site = Site::start(EMPTY).await;
     let ada = site.user("ada").await;
     let bob = site.user("bob").await;

@@ -1,6 +1,6 @@
 //! The `loose_objects` table lists stored objects that belong to no chunk, because they are being
-//! written or deleted. An object gets a row before it is written, and a deleted object keeps its
-//! row until the deletion is done. That way, a crash leaves no orphaned objects.
+//! written or are waiting to be deleted. An object gets a row before it is written, and a deleted
+//! object keeps its row until the deletion is done. That way, a crash leaves no orphaned objects.
 
 use common::db::{self, Db, sql};
 

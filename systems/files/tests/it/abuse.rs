@@ -12,7 +12,7 @@ use crate::support::{Device, Site, bytes, database, each, hash, random, read_sta
 use crate::webdav::LOCK;
 
 #[tokio::test]
-async fn invalid_input_gets_an_error_naming_the_field_and_changes_nothing() {
+async fn invalid_input_is_rejected_and_changes_nothing() {
     let site = Site::start(&[]);
     let ada = site.device("ada").await;
     ada.save("/a/file", "text", None).await;

@@ -179,8 +179,8 @@ impl User {
         self.learn(&[&content]);
         let size = content.len();
 
-        // Send half of the uploads without a length. The server then cannot reject them early for
-        // their size, and only hits the quota while it stores the content.
+        // Send about half of the uploads without a length. The server then cannot reject them early
+        // for their size, and only hits the quota while it stores the content.
         let (framing, body) = if self.random.bool() {
             (format!("content-length: {size}"), content)
         } else {

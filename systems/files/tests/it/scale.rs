@@ -235,7 +235,7 @@ async fn uploads_finish_on_a_slow_connection() {
 }
 
 #[tokio::test]
-async fn changing_one_byte_of_a_large_file_stores_at_most_two_new_chunks() {
+async fn changing_one_byte_of_a_large_file_costs_a_fraction_of_its_size_in_quota() {
     if !is_long() {
         return skip("it needs VOUSSOIR_LONG=1");
     }

@@ -90,7 +90,7 @@ async fn nfc_and_nfd_spellings_are_the_same_name_on_all_routes() {
 }
 
 #[tokio::test]
-async fn webdav_edge_cases_get_the_status_codes_that_the_rfcs_require() {
+async fn webdav_edge_cases_get_the_expected_status_codes() {
     const OLD: &str = "Thu, 01 Jan 1970 00:00:59 GMT";
     const THEN: &str = "Thu, 01 Jan 1970 00:01:00 GMT";
     let site = Site::start(&[]);

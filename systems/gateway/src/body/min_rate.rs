@@ -1,4 +1,4 @@
-//! The minimum transfer rate of a body. Only the time in which the gateway waits for the sender
+//! The minimum transfer rate of a body. Only the time in which the gateway waits for the client
 //! counts.
 
 use std::pin::Pin;

@@ -60,7 +60,7 @@ pub struct Timeouts {
     /// The time limit from the end of a request until its response headers arrive.
     #[serde(deserialize_with = "duration::positive::deserialize")]
     pub response: Duration,
-    /// The longest allowed pause in a response body.
+    /// The longest allowed pause in a response body. Event streams and gRPC streams are exempt.
     #[serde(deserialize_with = "duration::positive::deserialize")]
     pub response_body: Duration,
     /// How long a busy HTTP/2 connection to an upstream may be silent before the gateway pings it.
@@ -92,8 +92,9 @@ pub struct Bounds {
     /// The maximum number of open connections.
     pub connections: usize,
     /// The maximum number of open connections, and of in-flight requests, for one client address.
+    /// Trusted proxies are exempt.
     pub per_client: NonZero<usize>,
-    /// The minimum rate of a request body, in bytes per second.
+    /// The minimum rate of a buffered request body, in bytes per second.
     pub upload_rate: u32,
     /// The maximum size of the request line and headers, in bytes.
     pub head: usize,

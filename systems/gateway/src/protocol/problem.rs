@@ -9,7 +9,7 @@ use voussoir::balance::NoBackend;
 use voussoir::breaker::AttemptError;
 use voussoir::tower::RequestError;
 
-/// The reason why the gateway answers a request itself.
+/// The reason why the gateway answers a request with an error of its own.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub(crate) enum Problem {
     #[error("{0}")]
@@ -108,8 +108,8 @@ impl Problem {
         }
     }
 
-    /// Returns whether an attempt failed while the gateway was reading or buffering the client's
-    /// request, so that the upstream is not to blame.
+    /// Returns whether the gateway could not read, buffer, or accept the client's request, so that
+    /// the upstream is not to blame for the failed attempt.
     pub(crate) fn is_client_side(self) -> bool {
         matches!(self, Self::BadRequest(_) | Self::RequestTimeout | Self::TooLarge)
             || matches!(self, Self::TooManyBytes | Self::Overloaded | Self::DiskFailed(_))

@@ -26,6 +26,8 @@ pub(super) fn balanced(cluster: &Arc<Cluster>) -> Balanced<Upstream> {
 }
 
 /// Distributes requests among clusters, in proportion to the shares in the route's `to` option.
+/// Usable clusters are preferred, and a sticky session stays with its cluster while that cluster is
+/// usable.
 #[derive(Clone)]
 pub(super) struct Split {
     clusters: Arc<[(Arc<Cluster>, Balanced<Upstream>)]>,

@@ -59,7 +59,8 @@ pub struct RequestCounts {
     /// The number of requests that ended with a status of 500 or above, with a gRPC failure, or
     /// without a complete response.
     pub failures: u64,
-    /// The number of `failures` in which the client disconnected before the response (status 499).
+    /// The number of `failures` with status 499, which a route records if the client disconnects
+    /// before the response.
     pub canceled: u64,
     /// The number of requests in each of the [`BUCKETS`](Self::BUCKETS), followed by the number
     /// that were slower than the last bucket.

@@ -34,8 +34,8 @@ pub(super) fn fill(request: &mut DynamicMessage, body: &FieldDescriptor, json: &
     }
 }
 
-/// Adds the path of each field in a JSON object to `paths`. For a nested message that is not empty,
-/// adds the paths of its fields instead.
+/// Adds the path of each field in a JSON object to `paths`. For a nested message that is neither
+/// empty nor a well-known type, adds the paths of its fields instead.
 fn collect_paths(message: &MessageDescriptor, json: &[u8], prefix: &str, paths: &mut Vec<String>) {
     let object: BTreeMap<String, &RawValue> = serde_json::from_slice(json).unwrap_or_default();
 

@@ -56,7 +56,8 @@ impl Classify for Classifier {
             Some(Problem::ResponseTimeout) => ErrorClass::TimedOut,
             Some(Problem::BadResponse) => ErrorClass::Transient,
             Some(Problem::Unprocessed) => ErrorClass::Refused { retry_after: None },
-            // Either reading the client's request has failed, or no upstream is left to try.
+            // Any other error, such as an invalid or unreadable request, is neither retried nor
+            // counted against the upstream.
             _ => ErrorClass::Permanent,
         }
     }

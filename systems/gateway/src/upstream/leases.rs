@@ -2,8 +2,8 @@
 //! lease, or the gateway removes it.
 //!
 //! An expired lease does not prove that its server is gone. Renewals also stop if the console is
-//! unreachable, or if the gateway was paused. So a server that passes its health checks stays after
-//! its lease has expired, until another server can take over.
+//! unreachable, or if the gateway was paused. So a server that keeps passing its health checks
+//! stays after its lease has expired, until another server can take over.
 
 use std::time::{Duration, Instant};
 
@@ -35,9 +35,9 @@ struct Lease {
     unbroken_since: Instant,
     /// Whether the lease has expired, but the server is kept because no other server can take over.
     is_overdue: bool,
-    /// Whether `expire` has found the server unhealthy when it had not renewed for at least
-    /// `GRACE`. Such a server is removed when its lease expires, even if its health checks pass
-    /// again, because another program may have taken over its address.
+    /// Whether `expire` has found the server unhealthy, or without health checks, when it had not
+    /// renewed for at least `GRACE`. Such a server is removed when its lease expires, even if its
+    /// health checks pass again, because another program may have taken over its address.
     has_failed: bool,
 }
 

@@ -1,5 +1,5 @@
-//! Runs the same small site in four web frameworks behind the gateway, and visits it with curl over
-//! HTTP/1.1, and over HTTP/2 with TLS.
+//! Runs the same small site with Flask, Django, Express, and PHP behind the gateway, and visits it
+//! with curl over HTTP/1.1, and over HTTP/2 with TLS.
 
 use std::fs;
 use std::path::Path;

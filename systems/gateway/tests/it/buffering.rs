@@ -350,7 +350,7 @@ async fn a_route_option_or_an_upstream_response_header_can_turn_off_response_buf
 }
 
 #[tokio::test]
-async fn an_upstream_waits_for_a_slow_client_only_after_disk_per_client_is_used_up() {
+async fn an_upstream_waits_for_a_slow_client_that_has_used_up_its_disk_space() {
     let (gateway, _server) = start(&format!("[bounds]\ndisk_per_client = {LARGE}")).await;
     let download = Case { is_http2: true, ..Case::new(0, LARGE) };
     let mut heavy = Client::default();
@@ -430,7 +430,7 @@ async fn an_http2_client_that_never_reads_the_end_of_a_response_is_disconnected(
 }
 
 #[tokio::test]
-async fn a_paused_upload_is_subject_only_to_the_request_body_timeout() {
+async fn a_pause_in_an_upload_may_outlast_the_response_and_attempt_timeouts() {
     let cases = [
         ("[bounds]\ndisk = 0", "1m", 200),
         ("[bounds]\ndisk = 0", "100ms", 408),

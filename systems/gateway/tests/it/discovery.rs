@@ -123,7 +123,7 @@ async fn a_full_cluster_rejects_new_servers_but_accepts_replacements() {
 }
 
 #[tokio::test]
-async fn registering_leaves_other_health_checks_running_and_deregistering_removes_metrics() {
+async fn deregistering_a_server_removes_its_metrics_and_ends_its_health_check() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let checks = "health = { interval = '1h', timeout = '30m' }\nbalance.hash = 'path'";
     let options = format!("{checks}\n{OPEN}lease = '1h'");

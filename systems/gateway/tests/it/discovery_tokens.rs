@@ -1,4 +1,4 @@
-//! Nobody can change a cluster without its current token.
+//! Checks that the console registers or deregisters a server only with its cluster's current token.
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -8,7 +8,7 @@ use crate::reload::{Configured, config};
 use crate::support::{console_request, send_to_console, upstream};
 
 #[tokio::test]
-async fn only_a_clusters_own_token_can_change_its_members() {
+async fn registering_and_deregistering_need_the_clusters_own_token() {
     let others = "[cluster.other]\ntoken = 'the-token-of-the-other'\n[cluster.closed]\n\
         [[upstream]]\nid = 'closed.a'\nurl = 'http://127.0.0.1:1'\ncluster = 'closed'";
     let configured = Configured::start(&config(&format!("{OPEN}{others}"), &[])).await;

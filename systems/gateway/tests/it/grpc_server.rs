@@ -61,7 +61,7 @@ pub(crate) fn manual_block(start: &str) -> &'static str {
 #[derive(Debug, Default)]
 pub(crate) struct State {
     books: Mutex<Vec<Book>>,
-    /// The headers of the last call.
+    /// The headers of the last call, not counting health checks.
     pub(crate) metadata: Mutex<http::HeaderMap>,
     pub(crate) calls: Mutex<usize>,
     /// If it is set, each call fails with this status.

@@ -104,7 +104,8 @@ impl Upstream {
         Self { address, requests: Arc::default(), task }
     }
 
-    /// Returns the number of requests that the server has received, not counting health checks.
+    /// Returns the number of requests that the server has received, not counting health checks. It
+    /// is always 0 for a server from [`raw`](Self::raw).
     pub(crate) fn requests(&self) -> u64 {
         self.requests.load(Ordering::SeqCst)
     }

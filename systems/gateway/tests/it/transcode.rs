@@ -420,7 +420,7 @@ async fn neither_a_custom_verb_suffix_nor_a_direct_grpc_call_bypasses_a_protecte
 }
 
 #[tokio::test]
-async fn reads_are_retried_writes_are_not_and_a_failing_server_is_ejected() {
+async fn a_transcoded_get_is_retried_but_a_post_is_not() {
     let (address, other) = grpc_server::start().await;
     let more = format!(
         "[[upstream]]\nid = 'b'\nhttp2 = true\nurl = 'http://{address}'\n{}",

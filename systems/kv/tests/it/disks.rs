@@ -79,7 +79,7 @@ async fn full_disks_serve_reads_and_deletions_and_recover_without_a_restart() {
 }
 
 #[tokio::test]
-async fn a_node_counts_as_down_with_a_failed_disk_and_refuses_to_start_with_a_damaged_log() {
+async fn a_failed_disk_and_a_truncated_write_ahead_log_are_detected() {
     let Some(mut lab) = Lab::start(3, &[]).await else { return };
     disk::fail(3);
     each_key(1, "SET @ value").await;

@@ -57,7 +57,8 @@ impl Lab {
         );
     }
 
-    /// Starts a node with exactly these options.
+    /// Starts a node with these options. Unlike `spawn`, adds neither addresses nor the options
+    /// that were passed to `start`.
     pub(crate) fn spawn_with(&mut self, node: u8, options: &str) {
         let process = self.kv_command(node, options).spawn().unwrap();
         assert!(self.processes.insert(node, process).is_none());

@@ -61,7 +61,7 @@ async fn commands_succeed_while_one_link_is_broken() {
 }
 
 #[tokio::test]
-async fn hinted_handoff_over_a_slow_link_does_not_resend_values() {
+async fn hinted_handoff_over_a_slow_link_finishes_with_bounded_traffic() {
     const BYTES: u64 = 12 << 20;
 
     let Some(lab) = Lab::start(3, &[]).await else { return };

@@ -98,7 +98,7 @@ async fn a_node_restarted_from_a_backup_or_empty_disk_never_causes_a_stale_read(
 }
 
 #[tokio::test]
-async fn a_node_that_joins_while_another_nodes_disk_is_replaced_gets_its_share_of_keys() {
+async fn a_node_that_joins_while_another_nodes_disk_is_replaced_does_not_end_up_empty() {
     let Some(mut lab) = Lab::start(3, &[]).await else { return };
     lab.kill(2);
     each_key(1, "SET @ value").await;

@@ -11,7 +11,7 @@ use super::verdict::Refusal;
 
 /// A limit, the requests to which it applies, and the key by which it counts them.
 ///
-/// A rule without conditions applies to every request. See [`RuleSet`](super::RuleSet), which
+/// A rule without conditions matches every request. See [`RuleSet`](super::RuleSet), which
 /// documents and validates the options.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -39,7 +39,7 @@ enum MissingKey {
     /// header.
     #[default]
     Share,
-    /// The request is denied.
+    /// The request is refused, unless this is a shadow rule.
     Refuse,
     /// The rule does not apply.
     Skip,

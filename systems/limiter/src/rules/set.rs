@@ -108,7 +108,7 @@ pub struct RuleSet {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "snake_case")]
 enum RuleOrder {
-    /// Only the first rule that applies decides.
+    /// The first rule that certainly applies hides the rules after it, unless it is a shadow rule.
     #[default]
     FirstMatch,
     /// Every rule that applies must allow the request.

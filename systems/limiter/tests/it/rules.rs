@@ -23,7 +23,7 @@ use crate::node::{EXAMPLE_RULES, Node, PROGRAM, allowed, rules};
 use crate::servers::Server;
 
 #[tokio::test]
-async fn rules_limit_by_endpoint_user_and_api_key_and_a_shadow_rule_counts_without_denying() {
+async fn rules_can_limit_requests_by_endpoint_user_or_api_key() {
     let file = ["log 5/min", "1000/h burst 100", "sliding 600/min", "1/s burst 5"]
         .into_iter()
         .fold(EXAMPLE_RULES.to_owned(), |file, limit| file.replace(limit, "1/day"));
@@ -80,7 +80,7 @@ async fn a_node_without_a_rule_file_survives_sighup() {
 }
 
 #[tokio::test]
-async fn the_algorithm_demo_rejects_unsorted_negative_or_too_many_click_times() {
+async fn the_algorithm_demo_rejects_an_invalid_list_of_timestamps() {
     let node = Node::start(EXAMPLE_RULES, "").await;
     for clicks in [vec![2, 1], vec![-1], vec![0; 501]] {
         let answer = node.http.post(node.program.url("/lanes")).json(&clicks).send().await;

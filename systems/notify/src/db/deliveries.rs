@@ -67,7 +67,7 @@ impl FromRow for Candidate {
     }
 }
 
-/// The final state in which an attempt leaves a delivery.
+/// The state in which a delivery's last attempt leaves it.
 #[derive(Clone)]
 pub(crate) struct Ending {
     id: DeliveryId,

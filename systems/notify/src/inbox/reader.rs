@@ -17,8 +17,8 @@ use crate::db;
 use crate::delivery::Delivery;
 use crate::user::UserName;
 
-/// The number of messages that a stream reads from an inbox at a time. The stream keeps them in
-/// memory until its client reads them.
+/// The maximum number of messages that a stream reads from an inbox at a time. The stream keeps
+/// them in memory until its client reads them.
 const PAGE: u32 = 16;
 
 pub(crate) struct Reader {

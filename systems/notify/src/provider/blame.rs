@@ -16,7 +16,7 @@ use voussoir::breaker::ErrorClass;
 use super::error::CallError;
 use crate::user::UserName;
 
-/// The number of recipients whose failures are remembered.
+/// The maximum number of recipients whose failures are remembered.
 const CAPACITY: usize = 10_000;
 
 /// How long a recipient's failures are ignored after one has counted for the breaker. They count
@@ -39,7 +39,8 @@ pub(super) struct Blame {
 }
 
 struct Evidence {
-    /// When each recipient last had a failure that counted.
+    /// When each recipient last had a failure that counted. Failures during an outage are not
+    /// recorded here.
     counted: HashMap<UserName, Instant>,
     last_success: Instant,
     /// The recipients that have failed since the last success, up to [`OUTAGE`] of them.
@@ -56,8 +57,8 @@ impl Blame {
         Self { evidence: Mutex::new(evidence) }
     }
 
-    /// Records an error, and returns its class for the policy. Errors that should not count against
-    /// the provider are classified as `Permanent`.
+    /// Records an error, and returns its class for the policy. A failure or timeout that should not
+    /// count against the provider is classified as `Permanent`.
     pub(super) fn classify(&self, user: &UserName, error: &CallError) -> ErrorClass {
         match error {
             CallError::Bounced(_) | CallError::Rejected(_) => ErrorClass::Permanent,

@@ -18,7 +18,7 @@ pub(crate) enum CallError {
     /// The provider works, but does not accept this message now (a soft bounce).
     #[error("{0}")]
     Deferred(String),
-    /// The provider has sent `Retry-After`.
+    /// The provider has sent `Retry-After`, or a vendor's equivalent of that header.
     #[error("asked to retry after {0:.0?}")]
     Throttled(Duration),
     #[error("no answer within {0:?}")]

@@ -9,8 +9,8 @@ use lettre::{Address, Message};
 use super::config::ProviderConfig;
 use crate::delivery::Delivery;
 
-/// The number of bytes in each encoded word, chosen to keep a line within the 76 characters that
-/// RFC 2047 allows.
+/// The maximum number of bytes of text in an encoded word, chosen to keep a line within the 76
+/// characters that RFC 2047 allows.
 const BYTES_PER_WORD: usize = 39;
 
 pub(super) struct Sender {

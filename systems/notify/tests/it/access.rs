@@ -56,7 +56,7 @@ async fn routes_enforce_roles_and_reject_cross_site_requests() {
 }
 
 #[tokio::test]
-async fn invalid_input_is_refused_with_the_name_of_the_field() {
+async fn invalid_input_is_refused_with_a_reason() {
     let system = System::start("", &[]).await;
     let event = |field: &str, value| {
         let mut event = system.shipped(7);

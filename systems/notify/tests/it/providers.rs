@@ -180,7 +180,7 @@ async fn replaying_dead_letters_does_not_resend_on_other_channels() {
 }
 
 #[tokio::test]
-async fn a_bounced_message_is_not_retried_and_a_permanent_error_makes_a_dead_letter() {
+async fn bounced_and_permanently_rejected_messages_are_not_retried() {
     let first = Receiver::start(Behavior::Status(410)).await;
     let second = Receiver::start(Behavior::Status(400)).await;
     let providers =

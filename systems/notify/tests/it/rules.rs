@@ -50,7 +50,7 @@ async fn an_event_is_delivered_once_on_each_channel_per_idempotency_key() {
 }
 
 #[tokio::test]
-async fn each_push_message_over_the_limit_of_five_appears_once_in_a_digest() {
+async fn non_urgent_push_messages_over_the_limit_of_five_appear_once_in_a_digest() {
     let (mut system, receiver) = start(&[]).await;
     // Let the first attempts fail, to check that they do not count against the push limit.
     receiver.log().behavior = Behavior::Status(429);

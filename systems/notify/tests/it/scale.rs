@@ -34,7 +34,7 @@ async fn ship(system: &System, receiver: &Receiver, users: &[String], events: us
 }
 
 #[tokio::test]
-async fn an_event_takes_at_most_15_round_trips_to_postgres() {
+async fn under_load_an_event_averages_at_most_15_round_trips_to_postgres() {
     let data = Data::new();
     if data.postgres().is_none() {
         return skip("run it with .ci/with-servers");

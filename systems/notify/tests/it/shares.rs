@@ -1,4 +1,5 @@
-//! Tests that one sender's backlog neither locks out nor delays other senders.
+//! Tests that a backlog in one queue, or from one sender, does not lock out other queues or
+//! senders.
 
 use serde_json::json;
 use testing::{Data, eventually, status};

@@ -236,9 +236,10 @@ async fn an_open_stream_misses_no_new_message_after_lost_commits_and_lost_wake_u
 
     let mut scenes = Vec::new();
     for (lost, added) in [(1, 1), (2, 1), (2, 2), (1, 2)] {
-        // `unannounced` is the index of the new message that is stored without notifying the nodes.
-        // The stream gets that message only when a node polls the database. It is usually the last
-        // message, so that the wait for the poll does not delay the other new messages.
+        // `unannounced` is the index of the new message, if any, that is stored without notifying
+        // the nodes. The stream gets that message only when a node polls the database. It is
+        // usually the last message, so that the wait for the poll does not delay the other new
+        // messages.
         for unannounced in [added - 1, random.usize(..=added)] {
             let is_ahead = scenes.len() % 2 == 0 || random.bool();
             let is_ahead = vec![is_ahead; random.usize(1..=2)];

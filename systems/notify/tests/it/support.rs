@@ -190,7 +190,7 @@ impl System {
         sum
     }
 
-    /// Waits until exactly `count` of the newest 100 deliveries are in this state.
+    /// Waits until exactly `count` of the newest 100 deliveries to `self.user` are in this state.
     pub(crate) async fn wait_for(&self, count: usize, state: &str) {
         eventually(&format!("{count} are {state}"), async || {
             let deliveries = self.list("GET /people/NAME/deliveries").await;
@@ -216,8 +216,9 @@ impl System {
         eventually("all jobs end", async || !has_jobs().await.unwrap()).await;
     }
 
-    /// Expires the job leases of a crashed node right away. If `VOUSSOIR_LONG` is set, leaves them
-    /// to expire by themselves instead. Returns the payloads of the jobs that have been started.
+    /// Expires the leases of started jobs right away, so that a test need not wait for them after a
+    /// crash. If `VOUSSOIR_LONG` is set, leaves them to expire by themselves instead. Returns the
+    /// payloads of the jobs that have been started.
     pub(crate) async fn end_leases(db: &Db) -> Vec<String> {
         let select = sql!("select payload from jobs where attempts > 0");
         let mut begun: Vec<String> = db.all(select).await.unwrap();

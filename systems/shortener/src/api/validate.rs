@@ -5,7 +5,8 @@ use url::Url;
 use crate::error::{Result, invalid};
 use crate::link::{Domain, MAX_CODE, is_code};
 
-/// The maximum length of a URL in bytes. Browsers and servers accept at least 8,000.
+/// The maximum length of a URL in bytes. RFC 9110 recommends that clients and servers support at
+/// least this length.
 const MAX_URL: usize = 8_000;
 
 /// The longest title, tag, or domain, in bytes.

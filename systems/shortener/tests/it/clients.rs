@@ -4,7 +4,7 @@ use testing::{Data, Program, client, installed, program};
 use crate::{PROGRAM, start};
 
 #[tokio::test]
-async fn every_call_of_shlinks_sdk_works() {
+async fn shlinks_sdk_works_with_the_service() {
     let node = start(&Data::new(), &["--api-key", "secret"]);
     client("shlink.mjs", &[&node.url(""), "secret"]);
 }

@@ -46,7 +46,7 @@ async fn a_backup_of_a_running_node_can_be_restored() {
 }
 
 #[tokio::test]
-async fn deleting_a_popular_link_deletes_its_clicks_in_batches() {
+async fn deleting_a_popular_link_deletes_all_of_its_clicks() {
     let data = Data::new();
     let node = start(&data, &["--api-key", "secret"]);
     shorten(&node, json!({ "url": "https://example.com/", "alias": "old" })).await;

@@ -7,7 +7,7 @@ use testing::{Data, until};
 use crate::{clicks, client, code, example, open, shorten, start};
 
 #[tokio::test]
-async fn a_short_code_has_seven_characters_and_redirects_to_the_target_url() {
+async fn shortening_a_url_gives_a_seven_character_code_that_redirects_to_it() {
     let node = start(&Data::new(), &[]);
     let first = code(&node, example("a")).await;
     let second = code(&node, example("b")).await;
@@ -120,7 +120,7 @@ async fn a_browser_gets_an_html_404_page_for_a_missing_link() {
 }
 
 #[tokio::test]
-async fn bots_and_prefetches_do_not_count_as_clicks() {
+async fn bots_and_prefetches_are_not_counted_on_a_link_without_a_click_limit() {
     let node = start(&Data::new(), &[]);
     let code = code(&node, example("")).await;
     let url = node.url(&format!("/{code}"));

@@ -11,7 +11,7 @@ use crate::{code, example, start};
 /// VOUSSOIR_LONG=1 cargo test --release -p shortener --test shortener scale -- --nocapture --test-threads 1
 /// ```
 #[tokio::test(flavor = "multi_thread")]
-async fn redirects_take_less_than_100_ms_while_links_are_created() {
+async fn p99_latency_stays_below_100_ms_while_links_are_created_and_visited() {
     let node = start(&Data::new(), &[]);
     let mut codes = Vec::new();
     for link in 0..500 {

@@ -118,7 +118,7 @@ async fn rest_api_responses_are_json_even_for_unknown_paths_and_invalid_requests
 }
 
 #[tokio::test]
-async fn find_if_exists_skips_anonymous_links_and_the_api_can_expire_such_a_link_for_good() {
+async fn the_find_if_exists_option_does_not_reuse_an_anonymous_link() {
     let node = start(&Data::new(), &["--api-key", "secret"]);
     let bait = json!({ "url": "https://example.com/", "alias": "bait", "expires_in": 3600 });
     assert_eq!(shorten(&node, bait.clone()).await.status(), 201);

@@ -14,8 +14,8 @@ pub(crate) const TYPED: u32 = 1_000;
 /// much as a typed one, a phrase would stay popular just because it is suggested (a feedback loop).
 const PICKED: u32 = 100;
 
-/// The number of phrases that one call of [`popularity`] reads. Each phrase yields a row for every
-/// hour in which it had searches.
+/// The maximum number of phrases that one call of [`popularity`] reads. Each phrase yields a row
+/// for every hour in which it had searches.
 const PAGE: u32 = 250;
 
 /// A phrase, with the sum of the weights of all its searches since it became public.

@@ -5,7 +5,7 @@ use testing::Data;
 use crate::{command, start, suggest, users_search};
 
 #[tokio::test]
-async fn typos_and_the_order_of_words_do_not_matter() {
+async fn a_phrase_is_found_despite_a_typo_or_a_different_word_order() {
     let node = start(&Data::new(), &[]);
     for typed in ["s", "SYST", "sytsem", "zystem", "design syst", " systém des"] {
         let suggestions = suggest(&node, typed).await;
@@ -41,7 +41,7 @@ async fn new_searches_raise_the_rank_of_a_phrase_immediately() {
 }
 
 #[tokio::test]
-async fn searches_that_differ_only_in_invisible_characters_count_as_one_phrase() {
+async fn a_control_character_between_words_does_not_create_a_separate_phrase() {
     let node = start(&Data::new(), &["--min-users", "2"]);
     users_search(&node, 0..1, "quokka photos").await;
     users_search(&node, 1..2, "quokka \0 photos").await;
@@ -67,7 +67,7 @@ async fn empty_long_or_malicious_search_text_causes_no_error() {
 }
 
 #[tokio::test]
-async fn typos_are_corrected_in_every_word() {
+async fn typos_in_several_words_of_a_query_are_corrected() {
     let node = start(&Data::new(), &["--min-users", "1"]);
     for phrase in ["weather amsterdam", "weather in rome", "cheap carpets İstanbul"] {
         users_search(&node, 0..1, phrase).await;

@@ -10,7 +10,7 @@ use crate::{
 };
 
 #[tokio::test]
-async fn blocking_a_phrase_hides_all_spellings_and_deletes_the_stored_text() {
+async fn blocking_a_phrase_hides_variant_spellings_and_deletes_the_stored_text() {
     let data = Data::new();
     let node = start(&data, &["--min-users", "1"]);
     users_search(&node, 0..1, "quokka jane doe").await;

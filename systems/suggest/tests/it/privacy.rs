@@ -9,7 +9,7 @@ use crate::{
 };
 
 #[tokio::test]
-async fn a_phrase_is_suggested_only_after_five_users_have_searched_for_it() {
+async fn a_new_phrase_is_suggested_only_after_five_users_have_searched_for_it() {
     let node = start(&Data::new(), &[]);
     for _ in 0..3 {
         users_search(&node, 0..4, "quokka").await;

@@ -37,7 +37,7 @@ pub struct Client {
     values: BTreeMap<String, String>,
     /// The example requests that this client will send.
     pub(super) examples: Vec<Request>,
-    /// Whether the client waits and retries after a 429 or 503. It does so while it sets up a test
+    /// Whether the client waits and retries after a 429 or 503, for example while it sets up a test
     /// scenario.
     pub(super) is_patient: bool,
     /// The completed requests of this client and its clones.

@@ -91,7 +91,7 @@ pub(super) async fn play(
     ))
 }
 
-/// Attacks each port with idle connections.
+/// Attacks each port with connections that are idle most of the time.
 pub(super) async fn hoard_connections(deployment: &Deployment<'_, impl System>) -> Result<String> {
     let mut routes: Vec<_> = deployment.description.routes.iter().collect();
     routes.sort_by_key(|route| {
@@ -121,7 +121,7 @@ struct Outcome {
 }
 
 /// Runs the probe during an attack. The probe and the attacker are both new users of the first
-/// node, so neither has used any of its rate limit yet.
+/// node, so earlier attacks have not used up their rate limits.
 async fn withstand(
     deployment: &Deployment<'_, impl System>,
     attack: Attack,

@@ -1,5 +1,6 @@
-//! Stores the progress of the saga that processes a video. A worker's writes include the id of its
-//! attempt, so that a worker whose attempt has been replaced cannot change anything (fencing).
+//! Stores the progress of the saga that processes a video. A worker passes the id of its attempt
+//! when it records progress or publishes the video, so a worker whose attempt has been replaced can
+//! do neither (fencing).
 
 use common::db::{self, Db, Json, Tx, sql};
 use serde::Serialize;
@@ -47,8 +48,8 @@ pub(crate) struct Progress {
 
 db::from_row!(Progress { step, state, percent });
 
-/// Starts a new attempt for a video, which replaces the current one. Returns `None` if the video is
-/// deleted, published, or failed.
+/// Starts a new attempt for a video, which replaces the current one. Returns `None` unless the
+/// video is waiting or being processed.
 pub(crate) async fn begin(db: &Db, video: &VideoId) -> Result<Option<AttemptId>> {
     db.optional(sql!(
         "update videos set state = 'working', attempt = :attempt

@@ -10,8 +10,8 @@ const FRAMES: [(f64, f64); 4] =
 /// 1.3 s to download at 1 Mbit/s.
 const KBIT_OF_360P: f64 = 500.0;
 
-/// Returns the renditions from 360p up to the size of the original, but at most 4K. No rendition is
-/// larger than the original.
+/// Returns the renditions from 360p up to the size of the original, but at most 4K. An original
+/// that is smaller than 360p gets a single rendition of about its own size.
 pub(super) fn choose(width: f64, height: f64) -> Vec<Rendition> {
     let mut renditions: Vec<_> = FRAMES.map(|frame| fit(width, height, frame)).into();
     renditions.dedup_by_key(|rendition| (rendition.width, rendition.height));

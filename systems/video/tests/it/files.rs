@@ -1,5 +1,5 @@
-//! Tests with the kinds of files that users really upload. Each must become a video that three
-//! different players play to its end.
+//! Tests with the kinds of files that users really upload. Most of the resulting videos are also
+//! played to their end in three different players.
 
 use std::fs;
 

@@ -168,7 +168,7 @@ async fn the_downloads_of_a_viewer_share_one_bandwidth_limit() {
 }
 
 #[tokio::test]
-async fn a_viewer_who_never_reads_delays_no_other_and_takes_little_memory() {
+async fn a_viewer_who_never_reads_blocks_no_other_and_takes_little_memory() {
     let data = new_data().with_client_limits();
     let node = start(&data, &["--workers", "0", "--trust", "127.0.0.1"]);
     add_large_file(&data, 20 << 20).await;

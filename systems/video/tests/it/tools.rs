@@ -67,8 +67,8 @@ impl Tools {
         tools
     }
 
-    /// Returns tools whose ffmpeg runs the shell command `before` each time it transcodes. In that
-    /// command, `$here` is the tools' directory.
+    /// Returns tools whose ffmpeg runs a shell command, `before`, at the start of each transcoding.
+    /// In that command, `$here` is the tools' directory.
     pub(crate) fn with_ffmpeg(before: &str) -> Option<Self> {
         installed("ffmpeg").then(|| {
             let tools = Self::without_ffmpeg();

@@ -1,4 +1,4 @@
-//! Tests that must pass on every platform, including JavaScript hosts.
+//! Tests that run on several platforms, including JavaScript hosts.
 
 mod known_answers;
 mod real_time;

@@ -1,5 +1,5 @@
 //! Stand-ins for the parts of `std`, `parking_lot`, `arc_swap`, and `ahash` that the primitives
-//! use. They let the scheduler switch threads before each access to shared memory.
+//! use. They let the scheduler switch threads when the code uses a lock or an atomic.
 
 pub mod sync;
 

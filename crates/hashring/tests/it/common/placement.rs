@@ -8,8 +8,8 @@ use voussoir_hashring::{Jump, Maglev, Node, Rendezvous, Ring};
 pub(crate) trait Placement {
     fn get(&self, key: &[u8]) -> Option<&Node>;
 
-    /// Returns all nodes in order of preference, or only the owner if the algorithm has no
-    /// replicas.
+    /// Returns the candidate nodes for `key` in order of preference, or only the owner if the
+    /// algorithm has no replicas.
     fn order(&self, key: &[u8]) -> Vec<&Node> {
         self.get(key).into_iter().collect()
     }

@@ -8,8 +8,8 @@ use crate::deployment::{self, Certificates, DURABLE, LOGIN, finish_replication, 
 use crate::proxy::Proxy;
 use crate::server::{Server, free_port, wait_until};
 
-/// The duration of an outage. It is longer than every call's timeout, and longer than the time
-/// after which calls start to fail fast.
+/// The duration of the longer faults, such as a freeze. It is longer than a call's timeout, and
+/// longer than the time after which calls start to fail fast.
 const OUTAGE: Duration = Duration::from_millis(2_500);
 
 pub(super) struct Fault {

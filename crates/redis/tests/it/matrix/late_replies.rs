@@ -1,4 +1,4 @@
-//! Scenarios in which Redis answers correctly, but later than any timeout.
+//! Scenarios in which Redis answers correctly, but each reply is 4.5 s late.
 //!
 //! Redis runs every command, even if the sender has given up. So each of our types that retries or
 //! polls by itself, such as a lock, must limit how many commands it sends. It must also work again

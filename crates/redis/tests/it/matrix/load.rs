@@ -1,5 +1,5 @@
-//! Scenarios in which the only fault is load: a large fleet, a slow server, a flood, a burst, and a
-//! busy process.
+//! Scenarios with heavy load: a large fleet during a Redis stall, a slow server, a flood, a burst,
+//! and a busy process.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -37,7 +37,8 @@ use self::client::{Client, Library, Outcome};
 use self::layers::Layers;
 use crate::support::{one_of, seeds};
 
-/// The number of random scenarios to test for each client library and HTTP version.
+/// The number of random scenarios to test for each client library and HTTP version, unless
+/// `VOUSSOIR_LONG` is set.
 const SEEDS: usize = 100;
 const CALLS: usize = 12;
 

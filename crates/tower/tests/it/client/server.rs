@@ -1,4 +1,4 @@
-//! A real HTTP server for tests, which gives scripted replies and records all requests.
+//! A real HTTP server for tests, which gives scripted replies and records requests.
 
 use std::collections::VecDeque;
 use std::future::pending;

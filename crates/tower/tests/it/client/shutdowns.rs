@@ -32,8 +32,8 @@ fn with_layer(client: reqwest::ClientBuilder) -> ClientWithMiddleware {
     reqwest_middleware::ClientBuilder::new(client.build().unwrap()).with(layer()).build()
 }
 
-/// Starts a server that answers each request with a `GOAWAY` frame, which says that the request was
-/// not processed. Returns the server's address and a request counter.
+/// Starts a server that answers the first request on each connection with a `GOAWAY` frame, which
+/// says that the request was not processed. Returns the server's address and a request counter.
 ///
 /// A client cannot trust the resulting `GOAWAY` error: in rare cases, hyper reports the same error
 /// for a request that the server does process (see the `race` module).

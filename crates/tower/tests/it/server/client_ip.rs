@@ -202,7 +202,7 @@ fn ipv4_clients_embedded_in_ipv6_addresses_get_separate_keys() {
 
 #[cfg(feature = "serde")]
 #[test]
-fn each_client_source_round_trips_through_toml() {
+fn client_sources_round_trip_through_toml() {
     let inside = TrustedProxies::networks(["10.0.0.0/8".parse().unwrap()]);
     for (text, source) in [
         ("", ClientSource::default()),
@@ -231,7 +231,8 @@ fn each_client_source_round_trips_through_toml() {
     }
 }
 
-/// This guards against the bug in express-rate-limit#502, where an IPv6 client could use 2^72 keys.
+/// An IPv6 client often has a whole `/56` network. If each address in that network had its own key,
+/// the client could evade its limit by changing addresses (see express-rate-limit#502).
 #[test]
 fn ipv6_clients_are_counted_by_their_network() {
     let keys = ["2001:db8:0:1::1", "2001:db8:0:ff:9::2"].map(|text| key(ip(text)));

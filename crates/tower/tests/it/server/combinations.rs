@@ -163,7 +163,7 @@ fn orders(parts: &[Part]) -> Vec<Vec<Part>> {
 }
 
 #[test]
-fn our_layers_work_in_every_order_with_any_one_third_party_layer() {
+fn three_server_layers_work_in_every_order_with_each_of_six_third_party_layers() {
     let polls: Vec<_> = (0..24).map(|index| index * 7 % 12).collect();
     for other in OTHERS {
         let parts = [&OURS[..], &[other]].concat();

@@ -33,7 +33,7 @@ fn values(headers: &HeaderMap) -> String {
 }
 
 #[test]
-fn each_header_style_has_the_expected_values_for_allowed_and_denied_requests() {
+fn header_styles_give_the_expected_values_for_allowed_and_denied_requests() {
     for (style, allowed, denied) in [
         (HeaderStyle::Draft11, "'a';r=49;t=2 | 'a';q=50;w=60", "'a';r=0;t=3 | 'a';q=50;w=60 | 3"),
         (

@@ -41,8 +41,7 @@ impl<'a> Subscriptions<'a> {
     }
 
     /// Runs a batch of `subscribe` commands, and returns an answer for each. One query checks all
-    /// memberships, so a reconnecting client with 200 conversations costs little more than a client
-    /// with one.
+    /// memberships, so a reconnecting client with 200 conversations does not need 200 queries.
     pub(super) async fn add(&mut self, commands: &[Command]) -> Result<Vec<Answer>> {
         let requests: Vec<Result<Subscribe>> = commands.iter().map(Command::parameters).collect();
         let ids: Vec<_> = requests.iter().flatten().map(|it| &it.channel.conversation).collect();

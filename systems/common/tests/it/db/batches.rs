@@ -50,6 +50,6 @@ async fn inputs_of_canceled_calls_do_not_pile_up_behind_a_hanging_batch() {
         assert!(batcher.call(input.clone()).now_or_never().is_none());
         tokio::task::yield_now().await;
     }
-    // One running and one waiting batch hold 500 inputs each, and the test holds one reference.
+    // The running batch and the queue hold up to 500 inputs each, and the test holds one reference.
     assert!(Arc::strong_count(&input) <= 1001, "more than one running and one waiting batch");
 }

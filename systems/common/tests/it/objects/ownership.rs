@@ -115,7 +115,7 @@ async fn the_objects_in_a_copied_data_directory_belong_to_the_copy() {
 }
 
 #[tokio::test]
-async fn a_nonempty_location_without_an_owner_is_refused_and_a_takeover_keeps_unrelated_files() {
+async fn a_nonempty_location_without_an_owner_is_refused_until_it_is_taken_over() {
     let place = Data::local().with_objects();
     let options = shared(&place);
     let raw = Objects::open_unchecked(options.objects.as_ref().unwrap()).unwrap();

@@ -121,8 +121,8 @@ impl Client {
     }
 }
 
-/// Parses a redirect URI, and rejects the schemes that browsers handle themselves, such as
-/// `javascript`. An allowlist would not work, because native apps use custom schemes.
+/// Parses a redirect URI, and rejects schemes that could run a script or open local content, such
+/// as `javascript` and `file`. An allowlist would not work, because native apps use custom schemes.
 fn safe_url(uri: &str) -> Option<Url> {
     let refused = ["javascript", "vbscript", "data", "blob", "file", "filesystem", "about"];
     Url::parse(uri).ok().filter(|url| !refused.contains(&url.scheme()))

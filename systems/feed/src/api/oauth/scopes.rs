@@ -17,7 +17,7 @@ pub(crate) struct Scopes(String);
 
 impl Scopes {
     /// Parses a list of scopes, which defaults to `read` if it is empty. Returns `None` if a scope
-    /// is invalid.
+    /// is invalid or the list is too long.
     pub(super) fn parse<'a>(values: impl Iterator<Item = &'a str>) -> Option<Self> {
         let scopes: Vec<_> = values.flat_map(str::split_whitespace).collect();
         if scopes.is_empty() {

@@ -79,8 +79,9 @@ fn refuse(dav: &Dav, old: &Lock) -> Response {
         return xml::error(StatusCode::LOCKED, "no-conflicting-lock", Some(&root));
     }
 
-    // The conflicting lock is on something inside the folder. As section 9.10.3 describes, respond
-    // with a multistatus that has 423 for the locked entry, and 424 for the folder.
+    // The conflicting lock is on something inside the folder. As RFC 4918, section 9.10.3,
+    // describes, respond with a multistatus that has 423 for the locked entry, and 424 for the
+    // folder.
     let member = xml::resource(&root, &xml::status(StatusCode::LOCKED));
     let folder = format!("{}/", dav.href());
     let folder = xml::resource(&folder, &xml::status(StatusCode::FAILED_DEPENDENCY));

@@ -65,7 +65,7 @@ async fn failures(fault: &'static str, client: fn(u32) -> u8, measured: usize) -
 
 #[tokio::test]
 #[ignore = "it judges time, so run it alone"]
-async fn with_one_of_three_servers_broken_at_most_2_percent_of_requests_fail() {
+async fn from_5_s_after_one_of_three_servers_breaks_at_most_2_percent_of_requests_fail() {
     if !testing::is_long() {
         return testing::skip("it takes a minute, and needs VOUSSOIR_LONG=1");
     }

@@ -7,8 +7,8 @@ use voussoir::quorum::ConsistencyLevel::{self, All, One, Quorum, Two};
 
 use crate::error::{Failure, Outcome, invalid};
 
-/// Parses `ONE`, `TWO`, `QUORUM`, or `ALL`. The other consistency levels are not accepted, because
-/// this store has no zones.
+/// Parses `ONE`, `TWO`, `QUORUM`, or `ALL`. The other consistency levels would add nothing, because
+/// this store has three replicas and no zones.
 pub(crate) fn level(name: &[u8]) -> Option<ConsistencyLevel> {
     let level = str::from_utf8(name).ok()?.parse().ok()?;
     matches!(level, One | Two | Quorum | All).then_some(level)

@@ -66,7 +66,7 @@ pub(crate) fn cut(one: &[u8], other: &[u8]) {
     drop_packets(other, one);
 }
 
-/// Delivers all packets again.
+/// Undoes [`drop_packets`] and [`cut`].
 pub(crate) fn heal() {
     shell("while ip rule delete priority 9; do :; done");
 }

@@ -57,7 +57,7 @@ fn the_rule_order_defaults_to_first_match() {
 }
 
 #[test]
-fn errors_name_the_field_and_what_is_expected() {
+fn the_error_for_an_invalid_rule_file_names_the_mistake() {
     let rule = |more: &str| format!("[[rules]]\nname = \"a\"\n{more}");
     let valid = "limit = \"1/s\"\nkey = \"all\"\n";
     for (text, parts) in [

@@ -286,7 +286,7 @@ fn a_rule_applies_only_if_all_of_its_headers_match() {
 }
 
 #[test]
-fn a_reload_keeps_the_counts_of_rules_with_the_same_name_and_key() {
+fn a_reload_keeps_a_rules_counts_if_it_still_computes_its_keys_the_same_way() {
     for order in [FIRST_MATCH, ALL_MATCH] {
         let before = [
             rule("kept", "10/h", "client").path("/kept"),

@@ -1,6 +1,6 @@
-//! Sends random spellings of paths as raw bytes to real Flask and Express servers, and checks that
-//! the rules count each request that reaches a handler. The servers report which handler ran, so
-//! the test does not rely on our own model of what a path means.
+//! Sends random spellings of paths as raw bytes to real Flask and Express servers. If a request
+//! reaches a rate-limited handler, the rules must count or refuse it. The servers report which
+//! handler ran, so the test does not rely on our own model of what a path means.
 
 use std::collections::BTreeSet;
 use std::io::{Read, Write};
@@ -105,9 +105,9 @@ fn try_spelling(
     let Some(handled) = server.send(method, target) else { return Ok(()) };
     coverage.add(&handled, target);
 
-    // Unless the rules refuse the request with 400, they must count it. Most rules allow just one
-    // request per day, so we check below that a second request, with the path's normal spelling, is
-    // denied.
+    // The rules must count the request, unless they refuse it with 400 or it reached `health`. Most
+    // rules allow just one request per day, so we check below that a second request, with the
+    // path's normal spelling, is denied.
     let rules = rules();
     let request = Request { method, ..to(target) };
     if request.send_now(&rules).status == 400 {

@@ -75,7 +75,7 @@ async fn unlimited_rules_work_without_redis() {
 }
 
 #[tokio::test]
-async fn observers_see_one_decision_per_rule_and_request() {
+async fn observers_see_the_decisions_of_rules_with_and_without_redis() {
     let Some(server) = Server::redis().await else { return };
     let redis = connect(&server);
     let (sender, outcomes) = mpsc::channel();

@@ -127,7 +127,7 @@ fn different_values_of_a_path_segment_get_different_rate_limit_keys() {
 }
 
 #[test]
-fn a_request_counts_once_even_if_its_path_has_many_interpretations() {
+fn a_path_with_many_interpretations_counts_once_per_rule_and_key() {
     let rules = first_match([rule("/login", "3/h", "all"), rule("/*", "5/h", "all")]);
     assert_eq!([(); 4].map(|()| status(&rules, "/x/..%2F/LOGIN;a")), [200, 200, 200, 429]);
     assert_eq!([(); 3].map(|()| status(&rules, "/x")), [200, 200, 429]);

@@ -1,4 +1,4 @@
-//! The parameters of an ntfy request. Each can be given as a header or as a query parameter, with
+//! The parameters of an ntfy request. Most can be given as a header or as a query parameter, with
 //! or without the prefix `x-`.
 
 use std::collections::HashMap;

@@ -30,8 +30,8 @@ const UNSUPPORTED: [&str; 13] = [
     "call",
 ];
 
-/// The fields of a message that are given in the request body. Missing fields are taken from
-/// headers and query parameters.
+/// The fields of a message that are given in the request body. If the title, text, priority, or
+/// tags are missing, they are taken from headers and query parameters.
 #[derive(Default, Deserialize)]
 pub(super) struct Publication {
     topic: String,

@@ -120,8 +120,7 @@ pub(super) fn summary(clicks: i64) -> Value {
     json!({ "total": clicks, "nonBots": clicks, "bots": 0 })
 }
 
-/// Formats a time in the only format that all Shlink clients can parse, such as
-/// `2001-01-01T00:00:00+00:00`.
+/// Formats a time for Shlink's clients, such as `2001-01-01T00:00:00+00:00`.
 pub(super) fn date(milliseconds: i64) -> Option<String> {
     Some(Timestamp::from_millisecond(milliseconds).ok()?.strftime("%FT%T+00:00").to_string())
 }

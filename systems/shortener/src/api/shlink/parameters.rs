@@ -1,5 +1,5 @@
-//! The query parameters of list endpoints. Each handler takes the parameters that it knows, and any
-//! that are left cause an error, so an unsupported filter is never silently ignored.
+//! The query parameters of Shlink's API. The handler of a paged list takes the parameters that it
+//! knows, and any that are left cause an error, so that an unknown filter is not silently ignored.
 
 use std::fmt::Display;
 use std::str::FromStr;

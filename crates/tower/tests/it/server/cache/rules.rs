@@ -106,7 +106,8 @@ const RULES: &[(u16, &str, u64, &str, Outcome)] = &[
     ),
     (200, "cache-control: max-age=60, must-revalidate | etag: \"a\"", 60, "", Validated),
     (200, "cache-control: s-maxage=60 | etag: \"a\"", 60, "", Validated),
-    // The client's directives are only advisory (§5.2.1), so they do not affect what is reused.
+    // The client's directives are only advisory (§5.2.1), so they do not change whether a stored
+    // response is reused.
     (200, "cache-control: max-age=60", 0, "cache-control: no-cache", Reused),
     (200, "cache-control: max-age=60, must-revalidate", 61, "cache-control: max-stale=10", Loaded),
     (200, "cache-control: max-age=60", 0, "cache-control: foo", Reused),

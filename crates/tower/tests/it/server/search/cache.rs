@@ -21,7 +21,7 @@ use crate::support::{one_of, seeds};
 const SEEDS: usize = 150;
 const ATTACKERS: usize = 8;
 
-/// The headers, apart from `Host`, on which the service's response depends.
+/// The headers, apart from `Host`, that the service echoes, each with three values to try.
 const HEADERS: [(&str, [&str; 3]); 4] = [
     ("x-forwarded-host", ["shop.example", "SHOP.example", ""]),
     ("x-forwarded-proto", ["http", "https", "HTTP"]),
@@ -29,7 +29,8 @@ const HEADERS: [(&str, [&str; 3]); 4] = [
     ("accept-language", ["en", "EN", ""]),
 ];
 
-/// Answers with every part of the request that a service could use to choose the site and the page.
+/// Answers with the parts of the request that a service typically uses to choose the site and the
+/// page.
 async fn echo(OriginalUri(original): OriginalUri, mut request: Request) -> impl IntoResponse {
     // Like a proxy, remove the headers that `Connection` names.
     let named: Vec<_> = request.headers().get_all(CONNECTION).iter().cloned().collect();

@@ -59,8 +59,8 @@ impl RawRequest {
         }
     }
 
-    /// Returns a request that differs from this one in up to three ways. We make few changes,
-    /// because a layer can only confuse two requests that look alike.
+    /// Returns a copy of this request with up to three random changes. We make few changes, because
+    /// a layer can only confuse two requests that look alike.
     pub(super) fn disguised(&self, random: &mut Rng) -> Self {
         let mut request = self.clone();
         for _ in 0..random.u8(1..=3) {
