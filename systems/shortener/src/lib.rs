@@ -11,7 +11,7 @@
 //!    time.
 //! 5. `clicks`: counting is write-behind, so a redirect does not wait for its click to be stored,
 //!    unless the link has a click limit.
-//! 6. `statistics`: a node's readers of a link's statistics share one load from the database.
+//! 6. `statistics`: on each node, all readers of a link's statistics share one database load.
 //! 7. `retention`: nothing that anonymous clients send is stored without a bound.
 //!
 //! `api` has the HTTP routes, and `db` has all SQL. To follow a redirect, start in

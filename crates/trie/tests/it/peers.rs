@@ -20,8 +20,8 @@ const PROGRAMS: [(&str, [&str; 3]); 2] = [
     ("IcuFolding.java", ["lucene3-core", "lucene3-icu", "com.ibm.icu-4.4"]),
 ];
 
-/// The name of each Lucene or ICU filter, and the most characters that it may fold differently from
-/// `Fold::ALL`.
+/// The name of each Lucene or ICU filter, and the maximum number of characters that it may fold
+/// differently from `Fold::ALL`.
 const DIFFERENCES: [(&str, usize); 9] = [
     ("ASCIIFoldingFilter", 38),
     ("ArabicNormalizationFilter", 0),

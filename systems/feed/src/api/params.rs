@@ -16,8 +16,8 @@ use crate::error::{FeedError, Result};
 const MAX_VALUES: usize = 200;
 const MAX_NAME: usize = 100;
 
-/// Pairs of a name and a value. As in Mastodon, an empty value counts as missing. Only `contains`
-/// tells the two apart.
+/// Pairs of a name and a value. As in Mastodon, an empty value counts as missing, except in
+/// `contains`.
 #[derive(Default)]
 pub(super) struct Params(Vec<(String, String)>);
 

@@ -60,7 +60,7 @@ pub struct Timeouts {
     /// The time limit from the end of a request until its response headers arrive.
     #[serde(deserialize_with = "duration::positive::deserialize")]
     pub response: Duration,
-    /// The longest allowed pause in a response body. Event streams and gRPC streams are exempt.
+    /// The longest allowed pause in a response body. Event streams and gRPC responses are exempt.
     #[serde(deserialize_with = "duration::positive::deserialize")]
     pub response_body: Duration,
     /// How long a busy HTTP/2 connection to an upstream may be silent before the gateway pings it.

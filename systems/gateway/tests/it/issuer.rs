@@ -127,7 +127,7 @@ async fn tokens_of_keycloak_entra_auth0_and_google_are_accepted() {
 }
 
 #[tokio::test]
-async fn a_rotated_signing_key_keeps_working_during_a_provider_outage_even_after_a_reload() {
+async fn a_new_signing_key_works_at_once_and_survives_a_provider_outage_and_a_reload() {
     let site = Site::start("", "[[route]]\nauth = true").await;
     let claims = json!({});
     assert_eq!(site.call("old", &claims).await.status, 503, "the client is not at fault");

@@ -108,7 +108,8 @@ pub struct RuleSet {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "snake_case")]
 enum RuleOrder {
-    /// The first rule that certainly applies hides the rules after it, unless it is a shadow rule.
+    /// The first rule that applies hides the rules after it, unless it is a shadow rule or would
+    /// match the path only on some servers.
     #[default]
     FirstMatch,
     /// Every rule that applies must allow the request.

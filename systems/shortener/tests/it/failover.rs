@@ -1,7 +1,7 @@
 //! Tests in which a restore or a failover loses the database's newest links, and sets the counter
 //! for codes back. Ada has already shared the lost links, so their codes should not lead to the
-//! links that Eve creates afterward. Two tests show that this does happen if the database gets no
-//! new epoch, and so keeps its old secret for generating codes.
+//! links that Eve creates afterward. Two tests show that the codes do lead to Eve's links if the
+//! database gets no new epoch, and so keeps its old secret for generating codes.
 
 use std::{env, fs};
 

@@ -1,6 +1,7 @@
 //! The conformance tests for recovery. While a dependency fails, every request to a running node
-//! must still get a response, and `/metrics` must normally show the fault. Soon after the fault
-//! ends, `System::probe` (one round of a normal user's requests) must work again.
+//! must still get a response, and `/metrics` must show the fault (a `Disconnect` can be exempt).
+//! Soon after the fault ends, `System::probe` (one round of a normal user's requests) must work
+//! again.
 
 use std::fmt;
 use std::sync::Arc;

@@ -1,6 +1,6 @@
 //! A hyper server that checks the request bodies that it reads, and fails or refuses some requests.
-//! It never refuses a request that it has run. Any other request counts as run as soon as its
-//! headers arrive, because a real handler can act without reading the body.
+//! A refused request never runs. Every other request counts as run as soon as its headers arrive,
+//! because a real handler can act without reading the body.
 
 use std::pin::pin;
 use std::sync::Arc;
