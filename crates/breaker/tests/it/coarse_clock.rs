@@ -40,7 +40,8 @@ proptest! {
 
                 match (exact.try_acquire(), lagging.try_acquire()) {
                     (Ok(one), Ok(other)) => {
-                        [one, other].into_iter().for_each(|permit| permit.finish(outcome));
+                        one.finish(outcome);
+                        other.finish(outcome);
                     }
                     (Err(one), Err(other)) => {
                         let needed = one.retry_after().unwrap();
