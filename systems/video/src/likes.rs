@@ -22,15 +22,15 @@ pub(crate) type LikeCounts = WriteBehind<VideoId, ()>;
 /// Creates the queue, and fills it with the videos that have uncounted likes, for example because a
 /// node has crashed.
 pub(crate) async fn counts(db: &Db) -> Result<LikeCounts, Error> {
-    // Flush once per second. The counts still look live, and a node updates even a popular video's
-    // count only that often.
+    // Flush once per second. That is often enough for the counts to look current, and it lets many
+    // likes of a popular video share one update.
     let counts = WriteBehind::builder()
         .interval(Duration::from_secs(1))
         .capacity(CAPACITY as usize)
         .build(Sums(db.clone()))?;
 
     // Load no more videos than the queue can hold, because an error from `put` would prevent the
-    // node from starting.
+    // node from starting. Any further video is counted after its next like, or at a later start.
     for video in db::likes::uncounted(db, CAPACITY).await? {
         counts.put(video, ())?;
     }

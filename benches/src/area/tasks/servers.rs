@@ -74,7 +74,7 @@ async fn compare_gateway(peer: Proxy) -> Result<[f64; 2], Error> {
         Server::start(&mut proxy(directory.path(), listen, upstream)?, listen).await
     };
 
-    // Start the other proxy first, so that we do not build the gateway in vain if that proxy is not
+    // Start the other proxy first, so that we can skip building the gateway if that proxy is not
     // installed.
     let peer = start(peer).await?;
     let servers = [start(gateway).await?, peer];

@@ -33,8 +33,8 @@ pub(crate) async fn uncounted(db: &Db, limit: u32) -> Result<Vec<VideoId>> {
         .await
 }
 
-/// Applies the likes and withdrawals that are not counted yet to the video's like count. Calling
-/// this again does not count them twice.
+/// Updates a video's like count with the likes that were added or removed since the last update.
+/// Calling this again does not count them twice.
 pub(crate) async fn count(db: &Db, video: &VideoId) -> Result<()> {
     let mut tx = db.begin().await?;
     let position = next_position(&mut tx).await?;
