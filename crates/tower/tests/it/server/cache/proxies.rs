@@ -1,10 +1,8 @@
 //! Tests `CacheLayer` in a chain with nginx and Varnish, over sockets and in real time.
 
-use std::net::{SocketAddr, TcpListener};
-use std::process::{Child, Command, Stdio};
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use std::{env, fs};
 
 use axum::Router;
 use axum::body::Body;
@@ -12,74 +10,36 @@ use axum::extract::Request;
 use hyper_util::client::legacy::Client;
 use hyper_util::rt::TokioExecutor;
 use parking_lot::Mutex;
-use tempfile::TempDir;
 use tokio::time::sleep;
 use voussoir_tower::CacheLayer;
 
 use super::origin::{FullResponse, parse, read, reply};
+use crate::proxy::Proxy;
 use crate::support::serve;
 
-/// A running nginx or Varnish process.
-pub(super) struct Proxy {
-    pub(super) address: SocketAddr,
-    process: Child,
-    _directory: TempDir,
-}
-
-impl Proxy {
-    pub(super) async fn start(program: &str, upstream: SocketAddr) -> Option<Self> {
-        let address = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
-        let directory = TempDir::new_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
-        let arguments = if program == "nginx" {
-            let temporary = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"];
-            let temporary = temporary.map(|name| format!("{name}_temp_path {name};")).concat();
-            let config = format!(
-                "daemon off; master_process off; pid pid; events {{}}
-                 http {{
-                     access_log off; {temporary} proxy_cache_path pages keys_zone=pages:1m;
-                     server {{
-                         listen {address};
-                         location / {{
-                             proxy_pass http://{upstream}; proxy_set_header Host $host; \
-                             proxy_pass_header Date;
-                             proxy_cache pages; proxy_cache_revalidate on;
-                         }}
-                     }}
-                 }}"
-            );
-            fs::write(directory.path().join("nginx.conf"), config).unwrap();
-            "-e stderr -c nginx.conf -p".to_owned()
-        } else {
-            // Configure Varnish as http-cache-tests does: it assumes no default lifetime, and keeps
-            // expired responses for revalidation.
-            let times = "-p default_ttl=0 -p default_grace=0 -p default_keep=3600";
-            format!("-F -j none -a {address} -b {upstream} {times} -p vsl_space=1M -n")
-        };
-
-        let mut command = Command::new(program);
-        let process =
-            command.args(arguments.split(' ')).arg(directory.path()).stderr(Stdio::null()).spawn();
-        let Ok(process) = process else {
-            assert!(env::var_os("CI").is_none(), "{program} is not installed");
-            test_support::report_skipped_test(&format!("{program} is missing"));
-            return None;
-        };
-
-        let mut proxy = Self { address, process, _directory: directory };
-        while tokio::net::TcpStream::connect(address).await.is_err() {
-            assert!(proxy.process.try_wait().unwrap().is_none(), "{command:?} has ended");
-            sleep(Duration::from_millis(20)).await;
-        }
-        Some(proxy)
+/// Starts `nginx` or `varnishd` as a cache in front of `upstream`.
+pub(super) async fn start_cache(program: &str, upstream: SocketAddr) -> Option<Proxy> {
+    if program == "varnishd" {
+        // Configure Varnish as http-cache-tests does: it assumes no default lifetime, and keeps
+        // expired responses for revalidation.
+        let times = "-p default_ttl=0 -p default_grace=0 -p default_keep=3600";
+        return Proxy::varnish(&format!("-b {upstream} {times}")).await;
     }
-}
 
-impl Drop for Proxy {
-    fn drop(&mut self) {
-        // Send `SIGTERM` instead of `SIGKILL`, so that Varnish also stops its worker process.
-        let _ = Command::new("sh").arg("-c").arg(format!("kill {}", self.process.id())).status();
-        let _ = self.process.wait();
-    }
+    let config = |address| {
+        format!(
+            "proxy_cache_path pages keys_zone=pages:1m;
+             server {{
+                 listen {address};
+                 location / {{
+                     proxy_pass http://{upstream}; proxy_set_header Host $host;
+                     proxy_pass_header Date;
+                     proxy_cache pages; proxy_cache_revalidate on;
+                 }}
+             }}"
+        )
+    };
+    Proxy::nginx(config).await
 }
 
 pub(super) async fn forward(to: SocketAddr, mut request: Request) -> http::Response<Body> {
@@ -115,7 +75,7 @@ fn origin() -> Router {
 }
 
 async fn check_chain(front: &str, behind: &str) {
-    let Some(back) = Proxy::start(behind, serve(origin()).await).await else { return };
+    let Some(back) = start_cache(behind, serve(origin()).await).await else { return };
     let upstream = back.address;
     let passed = Arc::new(Mutex::new(0));
     let count = Arc::clone(&passed);
@@ -124,7 +84,7 @@ async fn check_chain(front: &str, behind: &str) {
         forward(upstream, request)
     });
     let ours = serve(app.layer(CacheLayer::new(1 << 20))).await;
-    let Some(front) = Proxy::start(front, ours).await else { return };
+    let Some(front) = start_cache(front, ours).await else { return };
 
     for address in [ours, front.address, front.address, ours] {
         for (language, body) in [("de", "1"), ("en", "2")] {
