@@ -49,15 +49,16 @@ pub(crate) fn reqwest() -> HttpClient {
     boxed(ReqwestService::new(client.build().unwrap()))
 }
 
-pub(crate) fn boxed<S, B>(client: S) -> HttpClient
+pub(crate) fn boxed<S, R, B>(client: S) -> BoxCloneSyncService<R, Response<Body>, ClientError>
 where
-    S: Service<Request<ReplayBody<Body>>, Response = Response<B>, Error: Into<BoxError>>,
+    S: Service<R, Response = Response<B>, Error: Into<BoxError>>,
     S: Clone + Send + Sync + 'static,
-    S::Future: Send,
+    S::Future: Send + 'static,
+    R: 'static,
     B: http_body::Body<Data = Bytes, Error: Into<BoxError>> + Send + 'static,
 {
     let client = client.map_response(|response| response.map(Body::new));
-    HttpClient::new(client.map_err(|error| ClientError(error.into())))
+    BoxCloneSyncService::new(client.map_err(|error| ClientError(error.into())))
 }
 
 /// A DNS resolver for both hyper and reqwest that fails every lookup.
