@@ -1,0 +1,91 @@
+//! Customers, and how they sign in.
+
+use axum::response::{Html, Redirect, Result};
+use axum::{Extension, Form, extract::Request, http::StatusCode};
+use axum_login::{AuthSession, AuthUser, AuthnBackend};
+use tower_sessions::Session;
+
+use crate::internal_error;
+
+#[derive(Clone, Debug)]
+pub struct Customer {
+    pub name: String,
+    password_hash: String,
+    balance: i64,
+}
+
+impl AuthUser for Customer {
+    type Id = String;
+
+    fn id(&self) -> String {
+        self.name.clone()
+    }
+
+    fn session_auth_hash(&self) -> &[u8] {
+        self.password_hash.as_bytes()
+    }
+}
+
+#[derive(serde::Deserialize)]
+pub struct Login {
+    name: String,
+    password: String,
+    token: String,
+}
+
+#[derive(Clone)]
+pub struct Customers(pub sqlx::SqlitePool);
+
+impl AuthnBackend for Customers {
+    type User = Customer;
+    type Credentials = Login;
+    type Error = sqlx::Error;
+
+    async fn authenticate(&self, login: Login) -> sqlx::Result<Option<Customer>> {
+        let Some(customer) = self.get_user(&login.name).await? else { return Ok(None) };
+        // Unlike `spawn_blocking`, this holds the bulkhead's permit even if the client disconnects.
+        let verify = || password_auth::verify_password(&login.password, &customer.password_hash);
+        Ok(tokio::task::block_in_place(verify).is_ok().then_some(customer))
+    }
+
+    async fn get_user(&self, name: &String) -> sqlx::Result<Option<Customer>> {
+        let query = "SELECT name, password_hash, balance FROM customers WHERE name = ?";
+        let row = sqlx::query_as(query).bind(name).fetch_optional(&self.0).await?;
+        Ok(row.map(|(name, password_hash, balance)| Customer { name, password_hash, balance }))
+    }
+}
+
+type Auth = AuthSession<Customers>;
+
+/// Shows the sign-in form, with a CSRF token that belongs to this visitor's session.
+pub async fn form(session: Session) -> Result<Html<String>> {
+    let token = uuid::Uuid::new_v4().to_string();
+    session.insert("token", &token).await.map_err(internal_error)?;
+    Ok(Html(format!(
+        "<form method=post><input name=token type=hidden value='{token}'>\
+         Name <input name=name> Password <input name=password type=password> \
+         <button>Sign in</button></form>"
+    )))
+}
+
+pub async fn sign_in(auth: Auth, session: Session, Form(login): Form<Login>) -> Result<Redirect> {
+    let token = session.get::<String>("token").await.map_err(internal_error)?;
+    if token.as_ref() != Some(&login.token) {
+        return Err(StatusCode::FORBIDDEN.into());
+    }
+
+    let customer = auth.authenticate(login).await.map_err(internal_error)?;
+    auth.login(&customer.ok_or(StatusCode::UNAUTHORIZED)?).await.map_err(internal_error)?;
+    Ok(Redirect::to("/account"))
+}
+
+/// Refuses visitors who have not signed in, and tells the later layers who the customer is.
+pub async fn authenticate(auth: Auth, mut request: Request) -> Result<Request, StatusCode> {
+    let customer = auth.user().await.ok_or(StatusCode::UNAUTHORIZED)?;
+    request.extensions_mut().insert(customer);
+    Ok(request)
+}
+
+pub async fn show(Extension(customer): Extension<Customer>) -> String {
+    format!("{} has {} cents\n", customer.name, customer.balance)
+}

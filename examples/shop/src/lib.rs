@@ -1,0 +1,77 @@
+//! A small shop that shows where voussoir's server layers go among other middleware.
+
+pub mod accounts;
+pub mod orders;
+
+use std::time::Duration;
+
+use axum::body::{Body, Bytes};
+use axum::http::{HeaderValue, Request, StatusCode, header::CACHE_CONTROL, request::Parts};
+use axum::{Router, middleware::map_request, response::ErrorResponse, routing::get, routing::post};
+use axum_login::AuthManagerLayerBuilder;
+use tower_http::{compression::CompressionLayer, cors::Any, cors::CorsLayer};
+use tower_http::{services::ServeDir, set_header::SetResponseHeaderLayer};
+use tower_sessions::{MemoryStore, SessionManagerLayer};
+use voussoir::breaker::Bulkhead;
+use voussoir::ratelimit::{RateLimiter, TokenBucket};
+use voussoir::tower::{
+    BulkheadLayer, CacheLayer, ClientSource, IdempotencyLayer, IdempotencyTable, RateLimitLayer,
+    TimeoutLayer, TrustedProxies,
+};
+
+use crate::accounts::{Customer, Customers};
+
+/// Builds the shop, which gives each request `timeout` to respond once its session is loaded.
+pub fn app(db: sqlx::SqlitePool, timeout: Duration) -> Router {
+    let (state, transaction) = orders::Tx::setup(db.clone());
+    let sessions = SessionManagerLayer::new(MemoryStore::default());
+    let sessions = AuthManagerLayerBuilder::new(Customers(db), sessions).build();
+
+    let proxy = TrustedProxies::networks(["127.0.0.1/32".parse().expect("a valid network")]);
+    let limiter = RateLimiter::new(TokenBucket::per_second(10).burst(100));
+    let rate_limit = RateLimitLayer::new(limiter).clients(ClientSource::new(proxy));
+    let bulkhead = BulkheadLayer::new(Bulkhead::builder(8).queue(1000, timeout).build());
+    let timeout = TimeoutLayer::new(timeout);
+    let cache = CacheLayer::new(64 << 20);
+    let once = IdempotencyLayer::by_key(IdempotencyTable::new(256 << 20, 4 << 20), |request| {
+        Some(request.extensions.get::<Customer>()?.name.as_str().into())
+    });
+
+    // A request passes through each tuple of layers from left to right. The public pages have no
+    // sessions, because the cache could give one visitor's page to another.
+    let public = Router::new()
+        .route("/products", get(orders::products))
+        .fallback_service(ServeDir::new("static"))
+        .layer((timeout.clone(), cache, bulkhead.clone(), cache_control("max-age=60")));
+
+    // Signing in has no idempotency layer, because a replayed response would lack the cookie.
+    let login = Router::new()
+        .route("/login", get(accounts::form).post(accounts::sign_in))
+        .route_layer((timeout.clone(), map_request(read_body), bulkhead.clone()));
+
+    // The transaction comes last, so that `once` stores a response only after the commit.
+    let authenticate = map_request(accounts::authenticate);
+    let orders = Router::new()
+        .route("/account", get(accounts::show))
+        .route("/orders", post(orders::pay))
+        .route_layer((authenticate, timeout, once.required(), bulkhead, transaction));
+
+    let private = login.merge(orders).route_layer((cache_control("no-store"), sessions));
+    let cors = CorsLayer::new().allow_origin(Any);
+    public.merge(private).layer((cors, CompressionLayer::new(), rate_limit)).with_state(state)
+}
+
+/// Returns a layer that gives responses a default `Cache-Control` header.
+pub fn cache_control(value: &'static str) -> SetResponseHeaderLayer<HeaderValue> {
+    SetResponseHeaderLayer::if_not_present(CACHE_CONTROL, HeaderValue::from_static(value))
+}
+
+/// Waits for the whole body, so that a stalled upload holds no permit. `once` does that itself.
+async fn read_body(head: Parts, body: Bytes) -> Request<Body> {
+    Request::from_parts(head, body.into())
+}
+
+fn internal_error(error: impl std::fmt::Display) -> ErrorResponse {
+    eprintln!("a request failed: {error}");
+    (StatusCode::INTERNAL_SERVER_ERROR, [(CACHE_CONTROL, "no-store")]).into()
+}

@@ -1,0 +1,116 @@
+//! What must hold after each history.
+
+use std::collections::{HashMap, HashSet};
+
+use reqwest::Method;
+use sqlx::SqlitePool;
+
+use crate::history::PUBLIC_PAGES;
+use crate::site::STARTING_BALANCE;
+use crate::stranger::STRANGER;
+use crate::visitor::{Visit, Visitor};
+
+pub fn secrets_stay_with_their_owners(visitors: &[&Visitor]) {
+    let mut owners = HashMap::new();
+    for Visitor { name, visits, .. } in visitors {
+        for visit in visits {
+            for secret in visit.token().into_iter().chain(visit.cookie()) {
+                let owner = *owners.entry(secret).or_insert(name);
+                assert_eq!(owner, name, "two visitors got the same token or cookie: {visit:?}");
+            }
+
+            // Account pages and receipts begin with their customer's name.
+            if let Some((owner, _)) = visit.body.split_once(" has ") {
+                assert_eq!(owner, *name, "a visitor got another visitor's page: {visit:?}");
+            }
+        }
+    }
+}
+
+pub async fn confirmed_payments_are_saved_once(visitors: &[&Visitor], db: &SqlitePool) {
+    for Visitor { name, visits, .. } in visitors {
+        for visit in visits {
+            let Some(key) = visit.request_headers.get("idempotency-key") else { continue };
+            let key = key.to_str().unwrap();
+            let query = sqlx::query_scalar("SELECT id FROM orders WHERE customer = ? AND note = ?");
+            let saved: Vec<i64> = query.bind(name).bind(key).fetch_all(db).await.unwrap();
+            assert!(saved.len() <= 1, "a payment was saved twice: {visit:?}");
+
+            match visit.status {
+                200..300 => {
+                    assert!(!saved.is_empty(), "a confirmed payment was not saved: {visit:?}");
+                    assert_eq!(visit.body, format!("{name} has paid for order {}\n", saved[0]));
+                }
+                402 => assert!(saved.is_empty(), "a declined payment was saved: {visit:?}"),
+                409 if key.ends_with("doomed") => {}
+                // The customer has retried these, and got one of the statuses above in the end.
+                500.. => {}
+                _ => assert_eq!(*name, STRANGER, "an honest payment was refused: {visit:?}"),
+            }
+        }
+    }
+}
+
+/// Checks that each customer has paid for exactly the orders that were saved.
+pub async fn no_payment_is_half_saved(db: &SqlitePool) {
+    let query = "
+        SELECT customers.name, balance + coalesce(sum(price), 0) FROM customers
+        LEFT JOIN orders ON customer = customers.name
+        LEFT JOIN products ON product = products.name
+        GROUP BY customers.name";
+    let totals: Vec<(String, i64)> = sqlx::query_as(query).fetch_all(db).await.unwrap();
+
+    for (name, total) in totals {
+        assert_eq!(total, STARTING_BALANCE, "a payment by {name} is half saved");
+    }
+}
+
+pub fn repeated_public_pages_are_hits(visitors: &[Visitor]) {
+    let is_cacheable = |visit: &&Visit| {
+        visit.method == Method::GET
+            && PUBLIC_PAGES.contains(&visit.url.path())
+            && !visit.request_headers.contains_key("cookie")
+            && visit.status < 500
+    };
+
+    for visitor in visitors {
+        let mut seen = HashSet::new();
+        for visit in visitor.visits.iter().filter(is_cacheable) {
+            let is_new = seen.insert(&visit.url);
+            assert!(is_new || visit.headers.contains_key("age"), "expected a hit: {visit:?}");
+        }
+    }
+}
+
+pub fn responses_are_the_same(visitors: &[Visitor], expected: &[Visitor]) {
+    for (visitor, expected) in visitors.iter().zip(expected) {
+        for (visit, expected) in visitor.visits.iter().zip(&expected.visits) {
+            assert_eq!(visit.status, expected.status, "{visit:?}");
+            assert_eq!(comparable_body(visit), comparable_body(expected), "{visit:?}");
+            assert_eq!(visit.cookie().is_some(), expected.cookie().is_some(), "{visit:?}");
+
+            // A 304 may repeat the page's headers or leave them out.
+            if visit.status != 304 {
+                assert_eq!(comparable_headers(visit), comparable_headers(expected), "{visit:?}");
+            }
+        }
+    }
+}
+
+/// Returns the body without its random token, and without the order's number, which depends on who
+/// paid first.
+fn comparable_body(visit: &Visit) -> String {
+    match visit.token() {
+        Some(token) => visit.body.replace(token, ""),
+        None => visit.body.split("order ").next().unwrap().to_owned(),
+    }
+}
+
+/// Returns the headers, except those that vary by chance, and those that our layers add on purpose.
+fn comparable_headers(visit: &Visit) -> Vec<(&str, &str)> {
+    let ignored = ["content-length", "date", "set-cookie", "age", "ratelimit", "ratelimit-policy"];
+    let lines = visit.headers.iter().map(|(name, value)| (name.as_str(), value.to_str().unwrap()));
+    let mut lines: Vec<_> = lines.filter(|(name, _)| !ignored.contains(name)).collect();
+    lines.sort_unstable();
+    lines
+}

@@ -1,0 +1,112 @@
+//! Plays generated histories against the shop, directly and through proxies.
+//!
+//! A `history` says what each `visitor` and a `stranger` do. It is played on a `site`, which is the
+//! shop or one of its `controls`, and then judged by the `checks`.
+
+// Each visitor connects from its own loopback address, and macOS has only one by default.
+#![cfg(target_os = "linux")]
+
+mod checks;
+mod controls;
+mod history;
+#[path = "../../../../crates/tower/tests/it/proxy.rs"]
+mod proxy;
+mod site;
+mod stranger;
+mod visitor;
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use tokio::runtime::Runtime;
+use tokio::time::timeout;
+
+use crate::history::{History, Transport};
+use crate::site::{App, Site};
+use crate::visitor::Visitor;
+
+#[test]
+fn the_shop_is_safe_and_transparent_in_random_histories() {
+    let count = if std::env::var_os("VOUSSOIR_LONG").is_some() { 500 } else { 80 };
+    let mut statuses = BTreeSet::new();
+    for seed in (test_support::seed()..).take(count) {
+        statuses.extend(check(shop::app, &History::generate(seed)));
+    }
+
+    // Make sure that the histories have declined payments, failed commits, floods, and timeouts.
+    for status in [402, 409, 429, 500, 504] {
+        assert!(statuses.contains(&status), "no {status} among {statuses:?}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn stalled_uploads_do_not_hold_up_other_visitors() {
+    let history =
+        History { transport: Transport::Http1, has_faults: false, ..History::generate(0) };
+    let site = Site::start(shop::app, &history).await.unwrap();
+
+    let visit = async {
+        let _uploads = join_all((0..20).map(|_| stranger::stall_an_upload(&site))).await;
+        Visitor::play(&site, &history.visitors[0]).await
+    };
+    let customer = timeout(Duration::from_secs(30), visit).await.expect("all permits are taken");
+    assert!(customer.visits.iter().all(|visit| visit.status < 500));
+}
+
+#[test]
+#[should_panic(expected = "a confirmed payment was not saved")]
+fn a_transaction_in_front_of_idempotency_loses_payments() {
+    check_mistake(controls::with_transaction_in_front);
+}
+
+#[test]
+#[should_panic(expected = "two visitors got the same token or cookie")]
+fn a_cache_behind_the_sessions_shares_a_token() {
+    check_mistake(controls::with_cache_behind_sessions);
+}
+
+/// Checks a control without proxies, so that it also fails where they are not installed.
+fn check_mistake(app: App) {
+    for seed in 0..40 {
+        check(app, &History { transport: Transport::Http1, ..History::generate(seed) });
+    }
+}
+
+/// Plays and checks a history, and returns the statuses that occurred in it.
+fn check(app: App, history: &History) -> BTreeSet<u16> {
+    println!("VOUSSOIR_SEED={} with {:?}", history.seed, history.transport);
+    let Some((honest, stranger)) = play(app, history) else { return BTreeSet::new() };
+    checks::repeated_public_pages_are_hits(&honest);
+
+    if !history.has_faults {
+        let control = play(controls::without_our_layers, &history.without_stranger());
+        let (expected, _) = control.unwrap();
+        checks::responses_are_the_same(&honest, &expected);
+    }
+
+    let visits = honest.iter().chain([&stranger]).flat_map(|visitor| &visitor.visits);
+    visits.map(|visit| visit.status).collect()
+}
+
+/// Plays a history, and checks the money and the secrets. Returns the honest visitors and the
+/// stranger, or `None` if the history's proxy is not installed.
+fn play(app: App, history: &History) -> Option<(Vec<Visitor>, Visitor)> {
+    let play = async {
+        let site = Site::start(app, history).await?;
+        let honest = history.visitors.iter().map(|script| Visitor::play(&site, script));
+        let (honest, stranger) =
+            tokio::join!(join_all(honest), stranger::play(&site, &history.lies));
+
+        let everybody: Vec<_> = honest.iter().chain([&stranger]).collect();
+        checks::secrets_stay_with_their_owners(&everybody);
+        checks::confirmed_payments_are_saved_once(&everybody, &site.db).await;
+        checks::no_payment_is_half_saved(&site.db).await;
+        Some((honest, stranger))
+    };
+
+    // Each history has its own runtime, so that its server and its connections end with it.
+    let runtime = Runtime::new().unwrap();
+    runtime
+        .block_on(async { timeout(Duration::from_secs(120), play).await.expect("a visit hangs") })
+}
