@@ -3,7 +3,9 @@
 use std::convert::Infallible;
 use std::future::{Ready, ready};
 use std::net::SocketAddr;
+use std::path::Path;
 use std::pin::pin;
+use std::process::Command;
 use std::task::{Context, Poll, Waker};
 
 use axum::Router;
@@ -99,4 +101,19 @@ pub(crate) fn now<F: Future>(future: F) -> F::Output {
 pub(crate) fn run<F: Future>(test: F) -> F::Output {
     let mut runtime = tokio::runtime::Builder::new_current_thread();
     runtime.enable_time().start_paused(true).build().unwrap().block_on(test)
+}
+
+/// In the long run, lints and tests a directory of `examples` that is a workspace of its own.
+pub(crate) fn test_example_workspace(name: &str) {
+    if std::env::var_os("VOUSSOIR_LONG").is_none() {
+        let reason = format!("examples/{name} needs VOUSSOIR_LONG=1");
+        return test_support::report_skipped_test(&reason);
+    }
+
+    let workspace = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../examples").join(name);
+    for arguments in ["clippy --all-targets -- --deny warnings", "test"] {
+        let mut cargo = Command::new(env!("CARGO"));
+        let status = cargo.args(arguments.split(' ')).current_dir(&workspace).status();
+        assert!(status.unwrap().success(), "`cargo {arguments}` failed in examples/{name}");
+    }
 }

@@ -1,8 +1,6 @@
 //! `RateLimitLayer::check`, the entry point for frameworks that do not use tower.
 
 use std::net::SocketAddr;
-use std::path::Path;
-use std::process::Command;
 use std::time::Duration;
 
 use http::Request;
@@ -12,7 +10,7 @@ use tokio::time::Instant;
 use voussoir_ratelimit::{LeakyBucket, ManualClock, Plan, RateLimiter, TokenBucket};
 use voussoir_tower::{ClientSource, HeaderStyle, RateLimitLayer, RequestHead, TrustedProxies};
 
-use crate::support::{get, limit_all, now, send};
+use crate::support::{get, limit_all, now, send, test_example_workspace};
 
 fn one_per_hour() -> RateLimiter {
     RateLimiter::builder(TokenBucket::per_hour(1)).clock(&ManualClock::new()).build().unwrap()
@@ -141,13 +139,7 @@ async fn the_check_method_waits_for_its_turn_in_a_leaky_bucket_queue() {
 
 #[test]
 fn the_examples_for_other_web_frameworks_pass_their_tests() {
-    if std::env::var_os("VOUSSOIR_LONG").is_none() {
-        let reason = "the recipes in examples/frameworks need VOUSSOIR_LONG=1";
-        return test_support::report_skipped_test(reason);
-    }
-    let recipes = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../examples/frameworks");
-    let status = Command::new(env!("CARGO")).arg("test").current_dir(recipes).status();
-    assert!(status.unwrap().success());
+    test_example_workspace("frameworks");
 }
 
 #[tokio::test]
