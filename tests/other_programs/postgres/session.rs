@@ -51,10 +51,14 @@ impl Session {
     /// Returns the rows of statements that must succeed, with `|` between the columns.
     #[track_caller]
     pub(super) fn query(&self, sql: &str) -> Vec<String> {
+        self.try_query(sql).unwrap()
+    }
+
+    /// Like `query`, but returns the statements and their output as an error if any of them fails.
+    pub(super) fn try_query(&self, sql: &str) -> Result<Vec<String>, String> {
         self.send(sql);
         let output = self.output();
-        assert!(!has_error(&output), "{sql}: {output:?}");
-        output
+        if has_error(&output) { Err(format!("{sql}: {output:?}")) } else { Ok(output) }
     }
 
     /// Sends statements without waiting for their results.
