@@ -15,14 +15,15 @@ use tonic::client::Grpc;
 use tonic::transport::server::TcpIncoming;
 use tonic::transport::{Channel, Server};
 use tonic::{Code, Request, Response, Status, Streaming};
+use tonic_types::StatusExt;
 use tower::service_fn;
 
 use crate::observe::{assert_fields, why};
 use crate::raw_codec::Raw;
 use crate::support::{STRICT, command, gateway, until};
 
-/// Handles a call to the test server. `Echo` returns each message, `Broken` fails, and the health
-/// check passes only for the host name `well`.
+/// Handles a call to the test server. `Echo` returns each message, `Broken` fails, `Hang` never
+/// answers, and the health check passes only for the host name `well`.
 async fn serve(request: http::Request<Body>) -> Result<http::Response<Body>, Infallible> {
     let mut grpc = tonic::server::Grpc::new(Raw);
     Ok(match request.uri().path() {
@@ -36,6 +37,7 @@ async fn serve(request: http::Request<Body>) -> Result<http::Response<Body>, Inf
             let check = move |_| async move { Ok(Response::new(Bytes::from(vec![8, status]))) };
             grpc.unary(service_fn(check), request).await
         }
+        "/test/Hang" => std::future::pending().await,
         "/test/Broken" => Status::internal("no database").into_http(),
         _ => Status::not_found("no such order").into_http(),
     })
@@ -112,10 +114,32 @@ async fn the_gateways_own_errors_arrive_as_grpc_statuses() {
         (status.code(), status.message()),
         (Code::Unavailable, "No upstream is registered, or all are draining.")
     );
-    assert_eq!(
-        call(&channel, "Echo", "a".into()).await.unwrap_err().code(),
-        Code::ResourceExhausted
-    );
+
+    let status = call(&channel, "Echo", "a".into()).await.unwrap_err();
+    assert_eq!(status.code(), Code::ResourceExhausted);
+    assert!(status.get_details_retry_info().is_some(), "{status:?}");
+}
+
+#[tokio::test]
+async fn a_timeout_is_reported_as_deadline_exceeded() {
+    for options in ["[policy]\ntimeout = '100ms'", "[timeouts]\nresponse = '100ms'"] {
+        let (_gateway, channel) = start(Server::builder(), options).await;
+        let status = call(&channel, "Hang", "a".into()).await.unwrap_err();
+        assert_eq!(status.code(), Code::DeadlineExceeded, "{options}");
+    }
+}
+
+#[tokio::test]
+async fn a_full_bulkhead_is_reported_as_unavailable() {
+    let options = "[policy]\nbulkhead = { limit = 1, queue = 0 }";
+    let (gateway, channel) = start(Server::builder(), options).await;
+
+    let other = channel.clone();
+    tokio::spawn(async move { call(&other, "Hang", "a".into()).await });
+    until(&gateway, "a", "in_flight", 1).await;
+
+    assert_eq!(call(&channel, "Echo", "a".into()).await.unwrap_err().code(), Code::Unavailable);
+    assert_eq!(why(&gateway, "Echo").await["problem"], "overloaded");
 }
 
 #[tokio::test]
