@@ -262,7 +262,7 @@ impl History {
         false
     }
 
-    /// A visitor may wait in vain for a few fetches, or for some seconds if one still hangs.
+    /// A visitor may wait for a few fetches that store nothing, or some seconds for a hung one.
     fn longest_wait(&self, visit: &Visit) -> Duration {
         let margin = if self.had_outage(visit, HANG) { 5 * SECOND } else { SECOND / 2 };
         4 * self.site.latency + 2 * self.site.body_time + margin
