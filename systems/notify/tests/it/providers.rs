@@ -269,6 +269,30 @@ async fn a_backlog_of_mails_delays_neither_urgent_messages_nor_other_users() {
     println!("a mail to another user behind {backlog} mails: {:.1?}", start.elapsed());
 }
 
+/// The next token is further away than a message can wait, so the urgent message is postponed. It
+/// must be back before a later message takes that token.
+#[tokio::test]
+async fn an_urgent_message_keeps_its_priority_at_a_low_rate_limit() {
+    let receiver = Receiver::start(Behavior::Works).await;
+    let providers = receiver.provider("sms", "rate_limit = '4/min burst 1'");
+    let system = System::start(&providers, &[]).await;
+    system.send("sms", 3, 0..1).await;
+    receiver.wait_for(1).await;
+    system.send("sms", 5, 1..2).await;
+
+    // Allow for one missed token, because a busy machine can start the postponed job too late.
+    eventually("the urgent message arrives", async || {
+        tokio::time::sleep(Duration::from_secs(2)).await;
+        system.send("sms", 3, 2..3).await;
+
+        let texts = receiver.texts("sms");
+        let ahead = texts.iter().take_while(|text| *text != "<1>").count();
+        assert!(ahead <= 2, "later messages took two tokens: {texts:?}");
+        ahead < texts.len()
+    })
+    .await;
+}
+
 #[test]
 fn the_example_providers_file_is_valid_and_mistakes_get_clear_errors() {
     let data = Data::local();
