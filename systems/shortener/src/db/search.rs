@@ -28,6 +28,7 @@ pub(crate) struct Filter {
     pub(crate) term: Option<String>,
     pub(crate) with_tags: Option<Tags>,
     pub(crate) without_tags: Option<Tags>,
+    pub(crate) hides_anonymous: bool,
     pub(crate) hides_expired: bool,
     pub(crate) hides_used_up: bool,
 }
@@ -132,6 +133,9 @@ fn conditions(filter: &Filter) -> Sql {
         query.push(links_with(tags));
     }
 
+    if filter.hides_anonymous {
+        query.push(sql!("and by_team = 1"));
+    }
     if filter.hides_expired {
         query.push(sql!("and (expires_at is null or expires_at > now_ms())"));
     }

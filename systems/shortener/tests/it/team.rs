@@ -1,10 +1,11 @@
 use std::process::Command;
 
+use common::db::sql;
 use futures_util::future::join_all;
 use serde_json::{Value, json};
 use testing::{Data, Program, status, until};
 
-use crate::{PROGRAM, api, client, example, open, shorten, start};
+use crate::{PROGRAM, api, client, database, example, open, shorten, start};
 
 #[tokio::test]
 async fn a_private_service_needs_the_api_key_for_new_links_and_statistics_but_not_redirects() {
@@ -130,6 +131,39 @@ async fn the_find_if_exists_option_does_not_reuse_an_anonymous_link() {
     let end = json!({ "validUntil": "2001-01-01T00:00:00Z" });
     assert_eq!(api(&node, "PATCH", "short-urls/bait", end).await.0, 200);
     assert_eq!(shorten(&node, bait).await.status(), 409);
+}
+
+#[tokio::test]
+async fn find_if_exists_finds_a_link_behind_1000_anonymous_links() {
+    let data = Data::new();
+    let node = start(&data, &["--api-key", "secret"]);
+    let link = json!({ "longUrl": "https://example.com/", "findIfExists": true });
+    let own = api(&node, "POST", "short-urls", link.clone()).await;
+
+    let flood = sql!(
+        "with recursive numbers(n) as (select 1 union all select n + 1 from numbers where n < 1000)
+         insert into urls(name, id, url, created_at, permanent, by_team)
+         select 'n' || n, 'n' || n, url, created_at + 1, permanent, 0 from numbers, urls"
+    );
+    database(&data).await.execute(flood).await.unwrap();
+    assert_eq!(api(&node, "POST", "short-urls", link).await, own);
+}
+
+#[tokio::test]
+async fn a_request_to_delete_visits_is_rejected_if_it_has_a_filter() {
+    let node = start(&Data::new(), &["--api-key", "secret"]);
+    let url = "https://example.com/";
+    let link = json!({ "longUrl": url, "customSlug": "sale", "domain": "go.example" });
+    api(&node, "POST", "short-urls", link).await;
+
+    for (path, expected) in [
+        ("short-urls/sale/visits?domain=go.example&endDate=2020-01-01T00:00:00Z", 400),
+        ("short-urls/sale/visits?domain=go.example", 200),
+        ("visits/orphan?type=base_url", 400),
+        ("visits/orphan", 200),
+    ] {
+        assert_eq!(api(&node, "DELETE", path, Value::Null).await.0, expected, "{path}");
+    }
 }
 
 #[tokio::test]

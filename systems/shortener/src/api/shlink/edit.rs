@@ -148,17 +148,17 @@ fn parse_length(length: &Value) -> Result<u32> {
 
 /// Returns a link to the same target that already has all the requested options.
 ///
-/// This skips an anonymous client's link, unless the team has edited it: `Changes::apply` sets
-/// `by_team`, so such a link fails the comparison below. The team must not rely on an anonymous
-/// link, because its creator may have set it to expire. Once that link is deleted, anybody can
-/// claim its code for another target.
+/// This skips an anonymous client's link, unless the team has edited it. The team must not rely on
+/// an anonymous link, because its creator may have set it to expire. Once that link is deleted,
+/// anybody can claim its code for another target.
 async fn find_equivalent(
     caller: &Caller,
     new: &Link,
     changes: &Changes,
 ) -> Result<Option<CountedLink>> {
     let scope = Scope { domain: Some(new.domain.clone()), ..Scope::default() };
-    let filter = Filter { scope, url: Some(new.url.clone()), ..Filter::default() };
+    let url = Some(new.url.clone());
+    let filter = Filter { scope, url, hides_anonymous: true, ..Filter::default() };
     let page = Page { size: 1_000, number: 1 };
     let candidates = db::search::list(&caller.app.db, &filter, Order::NEWEST_FIRST, page).await?;
 

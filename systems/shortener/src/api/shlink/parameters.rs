@@ -1,5 +1,6 @@
-//! The query parameters of Shlink's API. The handler of a paged list takes the parameters that it
-//! knows, and any that are left cause an error, so that an unknown filter is not silently ignored.
+//! The query parameters of Shlink's API. A handler that returns a paged list or deletes visits
+//! takes the parameters that it knows. Any that are left cause an error, so that an unknown filter
+//! is not silently ignored.
 
 use std::fmt::Display;
 use std::str::FromStr;
@@ -67,10 +68,16 @@ impl Parameters {
         let size = self.take("itemsPerPage")?.unwrap_or(default_size);
         let size = if size < 1 { MAX_PAGE } else { size.min(MAX_PAGE) };
 
+        self.reject_rest()?;
+        Ok(Page { size, number })
+    }
+
+    /// Fails if any parameter has not been taken.
+    pub(super) fn reject_rest(self) -> Result<()> {
         if let Some((name, _)) = self.0.first() {
             return Err(invalid(format!("The parameter `{name}` is not supported.")));
         }
-        Ok(Page { size, number })
+        Ok(())
     }
 }
 

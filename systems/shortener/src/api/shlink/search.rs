@@ -20,6 +20,7 @@ pub(super) async fn list(caller: Caller, mut parameters: Parameters) -> Answer {
         term: parameters.take("searchTerm")?,
         with_tags: take_tags(&mut parameters, "tags")?,
         without_tags: take_tags(&mut parameters, "excludeTags")?,
+        hides_anonymous: false,
         hides_expired: parameters.take("excludePastValidUntil")?.unwrap_or(false),
         hides_used_up: parameters.take("excludeMaxVisitsReached")?.unwrap_or(false),
     };

@@ -61,12 +61,22 @@ pub(super) async fn orphans(caller: Caller, mut parameters: Parameters) -> Answe
     list(&caller, orphans_of_type(kind.as_deref()), parameters).await
 }
 
-pub(super) async fn delete_of_link(caller: Caller, found: CountedLink) -> Answer {
+pub(super) async fn delete_of_link(
+    caller: Caller,
+    found: CountedLink,
+    mut parameters: Parameters,
+) -> Answer {
+    // The domain is not a filter here, but a part of the link's name.
+    parameters.take_all("domain");
+    parameters.reject_rest()?;
+
     let deleted = retention::delete_clicks(&caller.app.db, found.link.id).await?;
     Ok(Json(json!({ "deletedVisits": deleted })))
 }
 
-pub(super) async fn delete_orphans(caller: Caller) -> Answer {
+pub(super) async fn delete_orphans(caller: Caller, parameters: Parameters) -> Answer {
+    parameters.reject_rest()?;
+
     let mut deleted = 0;
     for orphan in Orphan::ALL {
         deleted += retention::delete_clicks(&caller.app.db, orphan.id()).await?;
