@@ -155,23 +155,25 @@ pub(crate) async fn ancestors(db: &Db, post: PostId, limit: u16) -> Result<Vec<P
 /// and the id of its parent.
 ///
 /// If there are more than `limit` replies, we pick them round robin by author, so that one author's
-/// many replies do not crowd out the others. We only consider 5,000 replies, and the database
-/// chooses which, so an author who writes that many can still fill a thread.
+/// many replies do not crowd out the others. To bound the work, we only consider the 5,000 replies
+/// nearest to the post, so an author who writes that many can still hide later and deeper ones.
 pub(crate) async fn descendants(
     db: &Db,
     post: PostId,
     limit: u16,
 ) -> Result<Vec<(PostId, PostId)>> {
+    // Without `materialized`, SQLite reads the whole thread and sorts it by author before it
+    // applies the limit of 5,000.
     let select = sql!(
         "with recursive below(id, parent, author) as (
              select id, reply_to, author from posts where reply_to = :post
              union all
              select posts.id, reply_to, posts.author from below join posts on reply_to = below.id
          ),
+         nearest as materialized (select * from below limit 5000),
          fair as (
              select id, parent, row_number() over (partition by author order by id) as turn
-             from (select * from below limit 5000) nearest
-             order by turn, id limit :limit
+             from nearest order by turn, id limit :limit
          )
          select id, parent from fair order by id",
         post,

@@ -179,6 +179,26 @@ async fn one_authors_600_replies_do_not_crowd_another_reply_out_of_a_thread() {
 }
 
 #[tokio::test]
+async fn an_older_accounts_5000_replies_do_not_hide_an_earlier_reply() {
+    let site = Site::start(EMPTY).await;
+    let bot = site.user("bot").await;
+    let ada = site.user("ada").await;
+    let root = ada.post("root").await;
+    let honest = ada.reply(root).await;
+
+    let many = format!(
+        "with recursive numbers(n) as (select 1 union all select n + 1 from numbers where n < 5000)
+         insert into posts(id, author, created, content, delivery, reply_to)
+         select {honest} + n, {}, 1, '{{}}', 'pulled', {root} from numbers",
+        bot.id
+    );
+    site.sql(&many).await;
+
+    let replies = ids(&ada.get(&format!("statuses/{root}/context")).await["descendants"]);
+    assert_eq!(replies.first(), Some(&honest));
+}
+
+#[tokio::test]
 async fn the_members_only_option_rejects_anonymous_readers() {
     let site = Site::start(&["--no-demo", "--members-only"]).await;
     let ada = site.user("ada").await;
