@@ -86,16 +86,15 @@ impl Erasure {
             let deleted = db::searches::delete_some_of_phrase(&mut tx, phrase).await?;
             is_found |= deleted > 0;
 
-            // Delete the phrase's text only with the last batch. Otherwise, enough searches could
-            // remain that one new search would publish the phrase again.
-            let is_last = deleted < db::BATCH;
-            if is_last && db::phrases::withdraw(&mut tx, phrase).await? {
+            // Delete the phrase's text together with its last search. Any earlier, one new search
+            // could publish the phrase again. Any later, a repeated command could not find it.
+            if db::phrases::withdraw_unused(&mut tx, &[phrase]).await? > 0 {
                 is_found = true;
                 db::state::raise_version(&mut tx).await?;
             }
             tx.commit().await?;
 
-            if is_last {
+            if deleted < db::BATCH {
                 return Ok(is_found);
             }
         }

@@ -70,8 +70,8 @@ pub(crate) fn build(
     let file = list.map(fs::read_to_string).transpose();
     let file = file.map_err(|error| format!("cannot read the file of `--words`: {error}"))?;
 
-    // `terms` lets a query match words in any order. If several spellings are the same phrase after
-    // normalization with `FOLD`, their popularity is added up.
+    // `terms` lets a query match words in any order. If the same string is added twice, its
+    // popularity is added up. Different spellings stay separate, even if `FOLD` makes them equal.
     let mut phrases = Index::builder().fold(FOLD).terms(true).duplicates(Duplicates::Sum);
     for (number, line) in (1..).zip(file.as_deref().unwrap_or(WORDS).lines()) {
         if line.trim().is_empty() {

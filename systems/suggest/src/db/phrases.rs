@@ -126,11 +126,6 @@ pub(crate) async fn latest(db: &Db, part: &str) -> Result<Vec<(String, u64)>> {
     .await
 }
 
-/// Deletes the text of a phrase, and returns whether it was public.
-pub(crate) async fn withdraw(tx: &mut Tx, phrase: PhraseId) -> Result<bool> {
-    Ok(tx.execute(sql!("delete from phrases where phrase = :phrase", phrase)).await? == 1)
-}
-
 /// Deletes the text of phrases. Their searches stay, as hashes.
 pub(crate) async fn withdraw_all(db: &Db, phrases: &[PhraseId]) -> Result<()> {
     let delete = sql!("delete from phrases where phrase in :phrases", phrases = db::list(phrases));
@@ -143,14 +138,14 @@ pub(crate) async fn withdraw_if_rare(tx: &mut Tx, phrase: PhraseId, min_users: u
     tx.execute(delete).await.map(drop)
 }
 
-/// Deletes any of these phrases that have no searches left.
-pub(crate) async fn withdraw_unused(tx: &mut Tx, phrases: &[PhraseId]) -> Result<()> {
+/// Deletes any of these phrases that have no searches left, and returns how many were deleted.
+pub(crate) async fn withdraw_unused(tx: &mut Tx, phrases: &[PhraseId]) -> Result<u64> {
     let delete = sql!(
         "delete from phrases where phrase in :phrases
          and not exists (select 1 from searches where searches.phrase = phrases.phrase)",
         phrases = db::list(phrases)
     );
-    tx.execute(delete).await.map(drop)
+    tx.execute(delete).await
 }
 
 /// Returns an SQL condition that is true if a phrase was searched with at least `count` different

@@ -111,6 +111,25 @@ async fn a_popular_phrase_is_erased_completely() {
     assert!(!files_contain(&data, "quokka"));
 }
 
+/// The phrase's 2,000 searches fill exactly one batch.
+#[tokio::test]
+async fn repeating_a_failed_erasure_deletes_the_phrase() {
+    let data = Data::local();
+    let node = start(&data, &[]);
+    let db = database(&data).await;
+    add_rare_searches(&data, 1_995).await;
+    users_search(&node, 0..5, "quokka").await;
+    db.execute(sql!("update searches set phrase = (select phrase from phrases)")).await.unwrap();
+
+    let fail = "create trigger fail before delete on phrases begin select raise(abort, 'no'); end";
+    db.execute(sql!(fail)).await.unwrap();
+    assert_ne!(command(&node, "/erase", "quokka").await, 200);
+
+    db.execute(sql!("drop trigger fail")).await.unwrap();
+    assert_eq!(command(&node, "/erase", "quokka").await, 200);
+    assert!(suggest(&node, "quokka").await.is_empty());
+}
+
 /// A build reads the phrases in pages of 250, so 600 phrases take three pages.
 #[tokio::test]
 async fn a_rebuild_includes_all_phrases_when_it_reads_them_in_several_batches() {
