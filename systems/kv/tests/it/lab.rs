@@ -163,8 +163,8 @@ impl Lab {
         texts.into_iter().map(|text| value(text).expect(name)).sum()
     }
 
-    /// Waits until these nodes are healthy, see each other as reachable full members, and know of
-    /// no node that is leaving.
+    /// Waits until these nodes are healthy, see each other as up, reachable, and not out of disk
+    /// space, and know of no node that is leaving.
     pub(crate) async fn until_ready(&self, nodes: &[u8]) {
         for node in nodes {
             eventually(&format!("node {node} is ready"), async || {
