@@ -1,10 +1,10 @@
 //! A load generator, which measures the throughput and the latency of a program.
 
-use std::fmt;
 use std::time::{Duration, Instant};
+use std::{fmt, io};
 
 use futures_util::future::join_all;
-use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
+use tokio::io::{AsyncBufRead, AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
 
 use super::Program;
@@ -15,8 +15,8 @@ pub struct Load {
     /// The number of requests, including the `failures`. Despite the field's name, a request also
     /// counts if it got no response, because its connection broke or could not be opened.
     pub responses: usize,
-    /// The number of requests that got a status above 399, or whose connection broke or could not
-    /// be opened.
+    /// The number of requests that got a status above 399 or a malformed response, or whose
+    /// connection broke or could not be opened.
     pub failures: usize,
     /// The length of the measurement.
     pub duration: Duration,
@@ -106,7 +106,7 @@ async fn exchange(
     method: &str,
     path: &str,
     body: &str,
-) -> std::io::Result<u16> {
+) -> io::Result<u16> {
     if connection.is_none() {
         let stream = TcpStream::connect(program.address).await?;
         stream.set_nodelay(true)?;
@@ -120,25 +120,67 @@ async fn exchange(
         body.len()
     );
     connection.get_mut().write_all(request.as_bytes()).await?;
+    read_response(connection).await
+}
 
+/// Reads a response, and returns its status. A body must have a `Content-Length`, because this
+/// cannot decode chunks, and would take them for the start of the next response.
+async fn read_response(connection: &mut (impl AsyncBufRead + Unpin)) -> io::Result<u16> {
     let mut line = String::new();
-    let mut status = 0;
-    let mut length = 0;
+    connection.read_line(&mut line).await?;
+    let status = parse_status(&line).ok_or(io::ErrorKind::InvalidData)?;
+
+    let mut length = matches!(status, 204 | 304).then_some(0);
     loop {
         line.clear();
-        if connection.read_line(&mut line).await? == 0 {
-            return Err(std::io::ErrorKind::UnexpectedEof.into());
-        }
-        if let Some(rest) = line.strip_prefix("HTTP/1.1 ") {
-            status = rest[..3].parse().unwrap_or(0);
-        } else if let Some(value) = line.strip_prefix("content-length: ") {
-            length = value.trim().parse().unwrap_or(0);
-        } else if line == "\r\n" {
+        connection.read_line(&mut line).await?;
+        if line == "\r\n" {
             break;
+        }
+
+        let (name, value) = line.split_once(':').ok_or(io::ErrorKind::InvalidData)?;
+        if name.eq_ignore_ascii_case("content-length") {
+            length = value.trim().parse().ok();
         }
     }
 
+    let length = length.ok_or(io::ErrorKind::InvalidData)?;
     let mut body = vec![0; length];
     connection.read_exact(&mut body).await?;
     Ok(status)
+}
+
+fn parse_status(line: &str) -> Option<u16> {
+    let (code, _reason) = line.strip_prefix("HTTP/1.1 ")?.split_once(' ')?;
+    code.parse().ok().filter(|status| (200..600).contains(status))
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt;
+
+    use super::read_response;
+
+    fn status_of(response: &str) -> Option<u16> {
+        read_response(&mut response.as_bytes()).now_or_never().unwrap().ok()
+    }
+
+    #[test]
+    fn only_a_well_formed_response_has_a_status() {
+        assert_eq!(status_of("HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\nhi"), Some(200));
+        assert_eq!(status_of("HTTP/1.1 204 No Content\r\n\r\n"), Some(204));
+
+        for malformed in [
+            "hello\r\ncontent-length: 0\r\n\r\n",
+            "HTTP/1.1 abc OK\r\ncontent-length: 0\r\n\r\n",
+            "HTTP/1.1 000 OK\r\ncontent-length: 0\r\n\r\n",
+            "HTTP/1.1 200 OK\r\nhello\r\ncontent-length: 0\r\n\r\n",
+            "HTTP/1.1 200 OK\r\ncontent-length: two\r\n\r\nhi",
+            "HTTP/1.1 200 OK\r\ncontent-length: 3\r\n\r\nhi",
+            "HTTP/1.1 200 OK\r\ncontent-length: 0\r\n",
+            "HTTP/1.1 200 OK\r\n\r\nhi",
+        ] {
+            assert_eq!(status_of(malformed), None, "{malformed:?}");
+        }
+    }
 }
