@@ -73,9 +73,20 @@ async fn the_breaker_opens_for_an_outage_but_not_for_bad_requests_or_slow_client
     for _ in 0..50 {
         objects.get_range("a/b", 100..200).await.unwrap_err();
     }
+    objects.get("a/b").await.expect("bad requests leave the breaker closed");
 
-    let slow = stream::once(sleep(FOREVER)).map(|()| Ok::<_, ObjectError>("x".into()));
-    objects.put_stream("slow", slow).await.unwrap();
+    // Five failures in a row would open the breaker for a second. So let five uploads stall at
+    // once, and read just after their timeouts would have expired.
+    let slow_uploads = join_all((0..5).map(|_| {
+        let slow = stream::once(sleep(FOREVER)).map(|()| Ok::<_, ObjectError>("x".into()));
+        objects.put_stream("slow", slow)
+    }));
+    let read = async {
+        sleep(TIMEOUT + Duration::from_millis(100)).await;
+        objects.get("a/b").await.expect("slow clients leave the breaker closed");
+    };
+    let (results, ()) = tokio::join!(slow_uploads, read);
+    assert!(results.iter().all(Result::is_ok), "{results:?}");
 
     store.config_mut(|config| config.wait_get_per_call = FOREVER);
     for _ in 0..5 {
