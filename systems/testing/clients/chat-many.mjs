@@ -16,6 +16,7 @@ const Client = runInNewContext(`${source}; Client`, {
   WebSocket,
   setTimeout,
   clearTimeout,
+  addEventListener() {},
   location: { origin },
   sessionStorage: { getItem: () => null },
   fetch: (path, options) => fetch(origin + path, options),
