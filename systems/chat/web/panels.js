@@ -67,11 +67,10 @@ function renderAddMemberForm(group, submit) {
   });
 
   const form = element("form", { className: "row" }, input, element("button", {}, "Add member"));
-  form.onsubmit = (event) => {
-    event.preventDefault();
+  form.onsubmit = ignoringRepeats(() => {
     const member = input.value.trim().toLowerCase();
-    submit("PUT", `${membersPath(group)}/${encodeURIComponent(member)}`);
-  };
+    return submit("PUT", `${membersPath(group)}/${encodeURIComponent(member)}`);
+  });
   return form;
 }
 
@@ -142,7 +141,8 @@ function renderBlockButton(client, user, submit) {
 
 // Many rows have a button with the same label, so screen readers also get the button's subject, as
 // in "Block eve".
-function renderButton(label, subject, onclick) {
+function renderButton(label, subject, handler) {
+  const onclick = ignoringRepeats(handler);
   return element("button", { onclick, ariaLabel: `${label} ${subject}` }, label);
 }
 

@@ -87,10 +87,12 @@ class Phone {
 
     // Browsers offer the microphone only over HTTPS and on localhost.
     this.#find(".record").hidden = !navigator.mediaDevices;
-    this.#find(".record").onclick = () => this.#toggleRecording().catch(this.#showError);
+    this.#find(".record").onclick = ignoringRepeats(() =>
+      this.#toggleRecording().catch(this.#showError),
+    );
 
     this.#find(".write").onsubmit = (event) => this.#sendText(event);
-    this.#find(".new").onsubmit = (event) => this.#startConversation(event);
+    this.#find(".new").onsubmit = ignoringRepeats((event) => this.#startConversation(event.target));
     this.#find(".back").onclick = () => this.#open(this.#isPanelOpen ? this.#openId : null);
     this.#find(".more").onclick = () => {
       if (!this.#conversation) this.#openId = null;
@@ -113,21 +115,21 @@ class Phone {
     this.#scheduleRender();
   }
 
-  #startConversation(event) {
-    event.preventDefault();
-    const form = event.target;
+  #startConversation(form) {
     const { members, group } = Object.fromEntries(new FormData(form));
     const body = JSON.stringify({
       members: members.toLowerCase().match(/[^\s,]+/g) ?? [],
       title: group || null,
     });
 
-    this.#client.fetchJson("/conversations", { method: "POST", body }).then(({ id }) => {
+    return this.#client.fetchJson("/conversations", { method: "POST", body }).then(({ id }) => {
       form.reset();
       this.#open(id);
     }, this.#showError);
   }
 
+  // This needs no `ignoringRepeats`, because it empties the input at once. The next message can
+  // therefore follow before the server has answered.
   #sendText(event) {
     event.preventDefault();
     const input = event.target.elements.text;
@@ -301,6 +303,12 @@ class Phone {
   }
 
   #renderConversationList() {
+    // Wait while the user presses a row, because the browser drops a click on a replaced button.
+    if (this.#find("nav :active")) {
+      this.#scheduleRender();
+      return;
+    }
+
     const conversations = [...this.#client.conversations.values()];
     conversations.sort((a, b) => this.#lastActivityOf(b) - this.#lastActivityOf(a));
 
