@@ -1,5 +1,5 @@
 // The OAuth consent page, which asks whether an app may use the user's account. This is the page's
-// only file. It uses `signedIn` from `sign_in.html`, and `$` from `shared.js`.
+// only file. It uses `signedIn` from `sign_in.html`, and the helpers of `shared.js`.
 
 const account = await signedIn;
 
@@ -42,4 +42,6 @@ function passAuthorizationCodeToApp({ code, redirect }) {
 }
 
 sendOAuthRequest("GET", "/oauth/question", askForConsent);
-$("allow").onclick = () => sendOAuthRequest("POST", "/oauth/authorize", passAuthorizationCodeToApp);
+$("allow").onclick = ignoringRepeats(() =>
+  sendOAuthRequest("POST", "/oauth/authorize", passAuthorizationCodeToApp),
+);

@@ -27,7 +27,7 @@ addEventListener("click", () => {
 
 // Sends a request, and returns the response if it is successful.
 async function request(method, path, body, headers) {
-  const response = await fetch(path, {
+  const response = await fetchResponse(path, {
     method,
     headers,
     body: body instanceof FormData ? body : JSON.stringify(body),
@@ -35,7 +35,7 @@ async function request(method, path, body, headers) {
   if (response.ok) return response;
 
   // Mastodon's errors have their message in `error`, and problem details have it in `detail`.
-  const fallback = { error: "The service does not answer. Try again." };
+  const fallback = { error: NO_ANSWER_MESSAGE };
   const { error, detail } = await response.json().catch(() => fallback);
   throw new Error(error ?? detail);
 }

@@ -274,15 +274,7 @@ $("files").onchange = () => {
   openDraft();
 };
 $("attach").onclick = () => $("files").click();
-$("compose").onsubmit = async (event) => {
-  event.preventDefault();
-  $("send").disabled = true;
-  try {
-    await publishDraft();
-  } finally {
-    $("send").disabled = false;
-  }
-};
+$("compose").onsubmit = ignoringRepeats(publishDraft);
 
 // Starting the page
 
