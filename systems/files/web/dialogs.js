@@ -16,8 +16,7 @@ function showDialog(dialog, { title, action, isShared }, submit) {
   dialog.querySelector(".warning").hidden = !isShared;
 
   dialog.querySelector(".cancel").onclick = () => dialog.close();
-  dialog.querySelector("form").onsubmit = async (event) => {
-    event.preventDefault();
+  dialog.querySelector("form").onsubmit = ignoringRepeats(async () => {
     try {
       await submit();
       dialog.close();
@@ -26,7 +25,7 @@ function showDialog(dialog, { title, action, isShared }, submit) {
         ? "Something with this name is already there."
         : describeError(error);
     }
-  };
+  });
 
   dialog.showModal();
   return new Promise((resolve) => {

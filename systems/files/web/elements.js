@@ -24,7 +24,7 @@ function withErrorMessage(handler) {
 }
 
 function renderButton(text, handler) {
-  return element("button", { onclick: withErrorMessage(handler) }, text);
+  return element("button", { onclick: ignoringRepeats(withErrorMessage(handler)) }, text);
 }
 
 // Replaces a list's rows, unless the new rows are the same. This protects clicks: if a button is
