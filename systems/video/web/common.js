@@ -1,6 +1,6 @@
 // The state and the helpers that the page's files share.
 //
-// Defines `me`, `serverStatus`, `showError`, `requireSignIn`, `createOrderedFetch`,
+// Defines `me`, `serverStatus`, `showError`, `requireSignIn`, `userAction`, `createOrderedFetch`,
 // `formatDuration`, `formatBitrate`, and `languageName`. Uses `signedIn` from `sign_in.html`, and
 // the helpers of `shared.js`.
 
@@ -20,17 +20,27 @@ function showError(error) {
   }, ERROR_DISPLAY_MS);
 }
 
-// Wraps an event handler that needs an account. A guest is asked to sign in, and the handler runs
-// afterward. Its error appears on the page.
-function requireSignIn(handler) {
-  return async (event) => {
-    event.preventDefault();
-    if (!me) $("ask-sign-in")?.click();
+// Asks a guest to sign in, and returns the account, or `null` if the guest cancels.
+function askToSignIn() {
+  $("ask-sign-in").click();
 
-    await signedIn;
-    await handler(event).catch(showError);
+  return new Promise((resolve) => {
+    signedIn.then(resolve);
+    addEventListener("sign-in-canceled", () => resolve(null), { once: true });
+  });
+}
+
+// Wraps an event handler that needs an account. A guest is asked to sign in, and the handler runs
+// afterward, unless the guest cancels. Its error appears on the page.
+function requireSignIn(handler) {
+  return async () => {
+    const account = me ?? (await askToSignIn());
+    if (account) await handler().catch(showError);
   };
 }
+
+// Wraps the handler of a button or a form that changes something in the user's name.
+const userAction = (handler) => ignoringRepeats(requireSignIn(handler));
 
 // Returns a function like `fetchJson` that sends one request at a time, so that an old response
 // never arrives after a newer one and overwrites it.

@@ -31,7 +31,7 @@ let pollTimer;
 // Sends a tus request, and returns the response's headers. This cannot use `fetchJson`, which
 // returns only the body, because tus puts its results in headers.
 async function sendTusRequest(method, path, { headers, body } = {}) {
-  const response = await fetch(path, {
+  const response = await fetchResponse(path, {
     method,
     body,
     headers: { "tus-resumable": "1.0.0", ...headers },
@@ -195,7 +195,7 @@ function describeProgress({ id, state, upload, steps }) {
 }
 
 function renderRequestButton(text, method, path) {
-  const onclick = requireSignIn(async () => {
+  const onclick = userAction(async () => {
     await fetchJson(path, { method });
     await refreshUnfinished();
   });
@@ -203,11 +203,16 @@ function renderRequestButton(text, method, path) {
 }
 
 $("needs-ffmpeg").hidden = !serverStatus.needs_ffmpeg;
-$("file").onchange = requireSignIn(async () => {
+$("file").onchange = () => {
+  // Empty the input at once. Otherwise, a guest who cancels could not choose the same file again.
   const files = [...$("file").files];
   $("file").value = "";
-  for (const file of files) await startUpload(file).catch(showError);
-});
+
+  const startUploads = requireSignIn(async () => {
+    for (const file of files) await startUpload(file).catch(showError);
+  });
+  startUploads();
+};
 
 // Ask for confirmation before the user leaves the page during an upload.
 addEventListener("beforeunload", (event) => {

@@ -119,7 +119,9 @@ async function showComments(before) {
   else $("comments").replaceChildren(...rows);
 
   $("older-comments").hidden = comments.length < COMMENTS_PAGE_SIZE;
-  $("older-comments").onclick = () => showComments(comments.at(-1).number);
+  $("older-comments").onclick = ignoringRepeats(() =>
+    showComments(comments.at(-1).number).catch(showError),
+  );
 }
 
 function renderComment({ number, author, text }, commentsPath) {
@@ -128,7 +130,7 @@ function renderComment({ number, author, text }, commentsPath) {
 
   const canRemove = [author, openedVideo.owner].includes(me?.name);
   if (canRemove) {
-    const onclick = requireSignIn(async () => {
+    const onclick = userAction(async () => {
       await fetchJson(`${commentsPath}/${number}`, { method: "DELETE" });
       row.remove();
     });
@@ -168,14 +170,14 @@ function showBandwidthLimit() {
   $("limit").value = label;
 }
 
-$("like").onclick = requireSignIn(() =>
+$("like").onclick = userAction(() =>
   toggleLikeOrSubscription(`/videos/${openedVideo.id}/like`, openedVideo.liked),
 );
-$("subscribe").onclick = requireSignIn(() =>
+$("subscribe").onclick = userAction(() =>
   toggleLikeOrSubscription(`/subscriptions/${openedVideo.owner}`, openedVideo.subscribed),
 );
-$("comment").onsubmit = requireSignIn(postComment);
-$("delete").onclick = requireSignIn(deleteVideo);
+$("comment").onsubmit = userAction(postComment);
+$("delete").onclick = userAction(deleteVideo);
 
 // The slider has one position for each bandwidth, and starts at an extra one that means no limit.
 $("bandwidth").max = serverStatus.bandwidths.length;
