@@ -1,7 +1,7 @@
 // The home page, which shortens links and remembers the latest ones in the browser.
 //
 // Uses: `withScheme`, `callApi`, `showingErrorsIn`, and `createLinkCard` from shared.js in this
-// directory, and `$` from the helpers that all systems share.
+// directory, and `$` and `ignoringRepeats` from the helpers that all systems share.
 
 const MAX_SAVED_LINKS = 20;
 
@@ -29,9 +29,15 @@ function readForm() {
   };
 }
 
+function explainRateLimit(error) {
+  const seconds = error.status === 429 ? error.headers.get("retry-after") : null;
+  if (seconds) error.message = `You have created too many links. Try again in ${seconds} s.`;
+  throw error;
+}
+
 async function shortenLink() {
   const request = readForm();
-  const response = await callApi("POST", "shorten", request);
+  const response = await callApi("POST", "shorten", request).catch(explainRateLimit);
 
   const link = { ...response, url: request.url };
   saveLink(link);
@@ -42,5 +48,9 @@ async function shortenLink() {
   document.querySelector(".copy").focus();
 }
 
-$("form").onsubmit = showingErrorsIn("error", shortenLink);
+$("form").onsubmit = ignoringRepeats(showingErrorsIn("error", shortenLink));
+// Open the options, because the browser can only report an invalid field that is visible.
+$("form").elements.alias.oninvalid = () => {
+  document.querySelector("details").open = true;
+};
 loadSavedLinks().forEach(showLink);

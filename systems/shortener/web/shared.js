@@ -15,15 +15,9 @@ function withScheme(url) {
 
 // Sends a request, with the team's key if the user has signed in, and returns the response's JSON
 // body. If the request fails, this throws an error whose message can be shown to the user.
-async function callApi(method, path, body) {
+function callApi(method, path, body) {
   const headers = { "content-type": "application/json", "x-api-key": sessionStorage.secret ?? "" };
-  try {
-    return await fetchJson(path, { method, headers, body: JSON.stringify(body) });
-  } catch (error) {
-    const seconds = error.status === 429 ? error.headers.get("retry-after") : null;
-    if (seconds) error.message = `You have created too many links. Try again in ${seconds} s.`;
-    throw error;
-  }
+  return fetchJson(path, { method, headers, body: JSON.stringify(body) });
 }
 
 // Returns an event handler that runs the asynchronous `action` instead of the event's default. The

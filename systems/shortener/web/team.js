@@ -2,7 +2,7 @@
 // Shlink-compatible API. The team's key is kept in the tab's session storage, as `secret`.
 //
 // Uses: `withScheme`, `callApi`, `showingErrorsIn`, and `createLinkCard` from shared.js in this
-// directory; `$`, `element`, `withKey`, and `replaceRows` from the helpers that all systems share.
+// directory, and the helpers that all systems share.
 
 const LINKS_PATH = "rest/v3/short-urls";
 const LINKS_PER_PAGE = 20;
@@ -84,6 +84,10 @@ async function loadLinks(page = 1) {
 
     const links = await fetchLinks(page);
     if (request !== latestRequest) return;
+
+    // The last page disappears when its only link is deleted, so show the one before it.
+    if (links.data.length === 0 && page > 1) return await loadLinks(page - 1);
+
     currentPage = page;
     renderLinks(links);
   } catch (error) {
@@ -127,13 +131,7 @@ function changedFields(original, edited) {
 
 // Sends a request from the editor, and closes the editor if the request succeeds.
 async function submitEditor(method, path, body) {
-  // Disable the button in the meantime, so that a double click does not create two links.
-  $("save").disabled = true;
-  try {
-    await callApi(method, path, body);
-  } finally {
-    $("save").disabled = false;
-  }
+  await callApi(method, path, body);
   $("dialog").close();
 }
 
@@ -167,8 +165,8 @@ function openEditor(link) {
   const originalFields = readEditor();
 
   const save = link ? () => updateLink(link, originalFields) : createLink;
-  $("form").onsubmit = showingErrorsIn("refused", save);
-  $("delete").onclick = showingErrorsIn("refused", () => deleteLink(link));
+  $("form").onsubmit = ignoringRepeats(showingErrorsIn("refused", save));
+  $("delete").onclick = ignoringRepeats(showingErrorsIn("refused", () => deleteLink(link)));
   $("dialog").showModal();
 }
 
