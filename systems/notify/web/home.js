@@ -1,7 +1,7 @@
 // The demo page for notifications. It sends events for the signed-in user, and shows what arrives
 // on each channel, along with the user's preferences. Operators also see the providers and the dead
-// letters. This script uses `$`, `element`, `pause`, `keepFocus`, `withKey`, and `fetchJson` from
-// the shared helpers, and `signedIn` from the sign-in script.
+// letters. This script uses `$`, `element`, `pause`, `keepFocus`, `withKey`, `ignoringRepeats`, and
+// `fetchJson` from the shared helpers, and `signedIn` from the sign-in script.
 
 const CHANNEL_NAMES = { push: "Push", sms: "SMS", mail: "Mail", app: "In-app" };
 const PREFERENCE_MODES = ["now", "digest", "off"];
@@ -150,7 +150,7 @@ function createProviderRow(provider) {
 }
 
 function createDeadLetterRow({ id, queue, attempts, error }) {
-  const onclick = () => submitChange("POST", `/dead-letters/${id}/replay`);
+  const onclick = ignoringRepeats(() => submitChange("POST", `/dead-letters/${id}/replay`));
   return element(
     "article",
     {},
@@ -160,32 +160,39 @@ function createDeadLetterRow({ id, queue, attempts, error }) {
   );
 }
 
-// Reloads all lists except the in-app messages, which arrive as server-sent events.
-async function refresh() {
-  $("clock").textContent = formatTime(Date.now());
-  renderDeliveries(await callApi("GET", `${personPath}/deliveries`));
-
-  const { preferences } = await callApi("GET", personPath);
-  renderPreferences(preferences);
-
+async function refreshOperatorList(id, path, createRow) {
   if (account.role !== "operator") return;
   $("operator").hidden = false;
-  renderList("providers", await callApi("GET", "/providers"), createProviderRow);
-  renderList("dead", await callApi("GET", "/dead-letters"), createDeadLetterRow);
+  renderList(id, await callApi("GET", path), createRow);
+}
+
+// Reloads all lists except the in-app messages, which arrive as server-sent events. The requests
+// run concurrently, because the button that caused a change is locked until they have finished.
+async function refresh() {
+  $("clock").textContent = formatTime(Date.now());
+  await Promise.all([
+    callApi("GET", `${personPath}/deliveries`).then(renderDeliveries),
+    callApi("GET", personPath).then((person) => renderPreferences(person.preferences)),
+    refreshOperatorList("providers", "/providers", createProviderRow),
+    refreshOperatorList("dead", "/dead-letters", createDeadLetterRow),
+  ]);
 }
 
 function sendEvent(type, data, priority) {
-  submitChange("POST", "/events", { type, person: account.name, data, priority });
+  return submitChange("POST", "/events", { type, person: account.name, data, priority });
 }
 
 function setUpEventButtons() {
-  $("shipped").onclick = () => sendEvent("shipped", { order: randomInteger(1000, 10_000) });
+  $("shipped").onclick = ignoringRepeats(() =>
+    sendEvent("shipped", { order: randomInteger(1000, 10_000) }),
+  );
+  // Every click counts here, so that the user can quickly send enough likes to get a digest.
   $("liked").onclick = () => {
     sendEvent("liked", { by: SAMPLE_NAMES[randomInteger(0, SAMPLE_NAMES.length)] });
   };
-  $("code").onclick = () => {
-    sendEvent("code", { code: randomInteger(100_000, 1_000_000) }, URGENT_PRIORITY);
-  };
+  $("code").onclick = ignoringRepeats(() =>
+    sendEvent("code", { code: randomInteger(100_000, 1_000_000) }, URGENT_PRIORITY),
+  );
 }
 
 // Fills in the form with the user's quiet hours, and saves them whenever the form changes.
@@ -204,7 +211,10 @@ async function setUpQuietHours() {
   }
 
   form.onchange = () => {
-    if (enabled.checked && !form.reportValidity()) return;
+    // A time is incomplete while the user types it. `reportValidity` would focus the field again,
+    // which makes the browser forget the first digit, so that 01:30 would become 13:00.
+    if (enabled.checked && !form.checkValidity()) return;
+
     const quietHours = enabled.checked ? { zone, from: from.value, to: to.value } : null;
     submitChange("PUT", `${personPath}/quiet`, quietHours);
   };
