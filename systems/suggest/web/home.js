@@ -20,8 +20,13 @@ function showUserId() {
 function clearSearchHistory() {
   delete localStorage.suggest;
   $("clear").textContent = "Cleared";
+  // Taking the focus closes the suggestions, which may still show the history.
+  $("clear").focus();
 }
 
 showSubmittedQuery();
 showUserId();
 $("clear").onclick = clearSearchHistory;
+// Leave the focus in the search box until the click is complete. Otherwise, the suggestions would
+// close, and in a short window, the button would move away from under the mouse.
+$("clear").onmousedown = (event) => event.preventDefault();

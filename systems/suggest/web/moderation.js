@@ -1,6 +1,6 @@
 // The moderation page, on which an operator blocks phrases and erases searches. The operator's key
 // is kept in the tab's session storage, as `secret`. This is the page's only script. It uses `$`,
-// `cloneTemplate`, `replaceRows`, and `fetchJson` from the shared helpers.
+// `cloneTemplate`, `replaceRows`, `ignoringRepeats`, and `fetchJson` from the shared helpers.
 
 // The message to show after each command. A command's name is both the `value` of its buttons and
 // the URL to which it is sent.
@@ -35,7 +35,7 @@ function createPhraseRow([phrase, searchCount]) {
   row.cells[0].textContent = phrase;
   row.cells[1].textContent = `${searchCount.toLocaleString("en")} ×`;
   for (const button of row.querySelectorAll("button")) {
-    button.onclick = () => runCommand(button.value, phrase);
+    button.onclick = ignoringRepeats(() => runCommand(button.value, phrase));
   }
   return row;
 }
@@ -82,12 +82,10 @@ function signOut() {
   location.reload();
 }
 
-// The `submit` events of both command forms bubble up to their container.
-$("tools").onsubmit = (event) => {
-  event.preventDefault();
-  const [input] = event.target.elements;
-  runCommand(event.submitter.value, input.value);
-};
+for (const form of $("tools").querySelectorAll("form")) {
+  const [input] = form.elements;
+  form.onsubmit = ignoringRepeats((event) => runCommand(event.submitter.value, input.value));
+}
 $("in").onsubmit = (event) => {
   event.preventDefault();
   signIn();

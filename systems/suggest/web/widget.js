@@ -160,6 +160,7 @@
       input.addEventListener("focus", () => this.#updateSuggestions());
       input.addEventListener("blur", () => this.#close());
       input.form?.addEventListener("submit", () => this.#finishSearch());
+      window.addEventListener("resize", () => this.#alignList());
 
       // Keep the focus in the input when the mouse goes down on a suggestion. Otherwise, the list
       // would close before the click arrives.
@@ -190,15 +191,20 @@
       const input = this.#input;
       const options = suggestions.map((suggestion, index) => this.#createOption(suggestion, index));
       this.#list.replaceChildren(...options);
+      this.#alignList();
+
+      input.ariaExpanded = suggestions.length > 0;
+      input.removeAttribute("aria-activedescendant");
+      this.#selectedIndex = NO_SELECTION;
+    }
+
+    #alignList() {
+      const input = this.#input;
       Object.assign(this.#list.style, {
         left: `${input.offsetLeft}px`,
         top: `${input.offsetTop + input.offsetHeight}px`,
         minWidth: `${input.offsetWidth}px`,
       });
-
-      input.ariaExpanded = suggestions.length > 0;
-      input.removeAttribute("aria-activedescendant");
-      this.#selectedIndex = NO_SELECTION;
     }
 
     #createOption(suggestion, index) {
