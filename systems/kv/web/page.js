@@ -1,6 +1,6 @@
 // The launcher's page. It draws the hash ring, lists the nodes, looks up the replicas of a key, and
-// has buttons that kill nodes or cut the network. This is the page's only script. It uses `$`,
-// `element`, `keepFocus`, `withKey`, and `fetchJson` from the shared helpers.
+// has buttons that kill nodes or cut the network. This is the page's only script. It uses the
+// shared helpers.
 
 // Distances from the center of the ring, in the units of its SVG picture. The nodes stand on a
 // smaller circle inside the ring, and the key that was looked up is marked between the two.
@@ -11,6 +11,7 @@ const NODE_ORBIT_RADIUS = 105;
 const NODE_RADIUS = 26;
 const KEY_RADIUS = 5;
 const LOOKUP_INTERVAL_MS = 1000;
+const RECONNECT_DELAY_MS = 1000;
 
 // The nodes of the latest sample. Each has its address in `node`, and a `status` if it answered.
 let nodes = [];
@@ -173,7 +174,10 @@ function createButtonCell(node, index) {
   const addButton = (textContent, action) => {
     cell.append(
       " ",
-      element("button", { textContent, onclick: () => sendActionToLauncher(action) }),
+      element("button", {
+        textContent,
+        onclick: ignoringRepeats(() => sendActionToLauncher(action)),
+      }),
     );
   };
   if (node.runs) addButton("kill -9", { kill: index });
@@ -197,7 +201,7 @@ function createNodeRow(node, index) {
     element("td", {}, swatch, node.node),
     stateCell,
     cell(ratePerSecond(node, "commands")),
-    cell(formatMeanLatency(node)),
+    cell(formatMeanLatency(node), { className: "latency" }),
     cell(status?.failures ?? "–", { className: status?.failures ? "error" : "" }),
     cell(status?.keys ?? "–"),
     cell(status ? countHints(status) : "–"),
@@ -244,6 +248,8 @@ function listWarnings(status) {
 }
 
 function renderWarnings() {
+  if (hasSelectedText($("warnings"))) return;
+
   const items = [];
   for (const { node, status } of nodes) {
     const text = listWarnings(status).join(" · ");
@@ -289,7 +295,15 @@ function describeReplica({ answers, values }) {
 // Shows which nodes hold the key in the search box, and which values each of them has.
 async function lookUpKey() {
   const key = $("key").value;
-  keyLookup = key ? await fetchJson(`/keys/${encodeURIComponent(key)}`) : null;
+  try {
+    keyLookup = key ? await fetchJson(`/keys/${encodeURIComponent(key)}`) : null;
+  } catch (error) {
+    // Remove the previous result, which would otherwise pass for that of this key.
+    keyLookup = null;
+    $("holders").replaceChildren(element("p", { className: "error" }, error.message));
+    renderRing();
+    return;
+  }
 
   const lines = (keyLookup?.replicas ?? []).map((replica) =>
     element("p", { textContent: `${replica.node}: ${describeReplica(replica)}` }),
@@ -306,7 +320,14 @@ function renderConnection(isConnected) {
 function subscribeToSamples() {
   const events = new EventSource("/events");
   events.onopen = () => renderConnection(true);
-  events.onerror = () => renderConnection(false);
+
+  // Browsers stop reconnecting after an error response, such as the arcade's 503 while the store is
+  // stopped. So the page reconnects by itself.
+  events.onerror = () => {
+    events.close();
+    renderConnection(false);
+    setTimeout(subscribeToSamples, RECONNECT_DELAY_MS);
+  };
 
   events.addEventListener("history", (event) => {
     const latest = JSON.parse(event.data).at(-1);
@@ -319,12 +340,13 @@ $("find").onsubmit = (event) => {
   event.preventDefault();
   lookUpKey();
 };
-// Repeat the lookup, so that the user can watch the replicas change.
+// Repeat the lookup, so that the user can watch the replicas change, and so that an error goes away
+// once the store is back.
 setInterval(() => {
-  if (keyLookup) lookUpKey();
+  if ($("holders").hasChildNodes()) lookUpKey();
 }, LOOKUP_INTERVAL_MS);
 
-$("join").onclick = () => sendActionToLauncher("join");
+$("join").onclick = ignoringRepeats(() => sendActionToLauncher("join"));
 // A partition lists the nodes to cut off from the others, so an empty list repairs the network.
 $("partition").onclick = () => sendActionToLauncher({ partition: [0, 1] });
 $("repair").onclick = () => sendActionToLauncher({ partition: [] });
