@@ -2,6 +2,7 @@
 // does this on a desktop and on a phone.
 import assert from "node:assert/strict";
 import { contentWidth, open } from "./browser.mjs";
+import { chooseFiles, typeInto } from "./person.mjs";
 
 const [url, token] = process.argv.slice(2);
 const { browser, page: desktop } = await open(url);
@@ -16,12 +17,12 @@ const phone = await browser.newPage({
 // The main task that a user performs in each system. The first four work without signing in.
 const mainTasks = {
   shortener: async (page) => {
-    await page.fill("#url", "https://example.com/a/long/address");
+    await typeInto(page.locator("#url"), "https://example.com/a/long/address");
     await page.click("form button");
     await page.locator("a.short").waitFor();
   },
   suggest: async (page) => {
-    await page.fill("input[name=q]", "symp");
+    await typeInto(page.locator("input[name=q]"), "symp");
     await page.getByRole("option", { name: "symphony" }).first().waitFor();
   },
   limiter: async (page) => {
@@ -30,7 +31,7 @@ const mainTasks = {
   },
   kv: async (page) => {
     await page.locator("#nodes .state").getByText("up").nth(4).waitFor();
-    await page.fill("#key", "greeting");
+    await typeInto(page.locator("#key"), "greeting");
     await page.click("#find button");
     await page.locator("#holders p").first().waitFor();
   },
@@ -40,7 +41,7 @@ const mainTasks = {
     await page.locator("#app").getByText("is on its way").first().waitFor();
   },
   chat: async (page, text) => {
-    await page.locator(".phone").first().getByPlaceholder("Message").fill(text);
+    await typeInto(page.locator(".phone").first().getByPlaceholder("Message"), text);
     await page.keyboard.press("Enter");
     await page
       .locator("li", { hasText: text })
@@ -50,7 +51,7 @@ const mainTasks = {
   },
   feed: async (page, text) => {
     await page.locator("article").first().waitFor();
-    await page.fill("#text", text);
+    await typeInto(page.locator("#text"), text);
     await page.click("#send");
     await page.locator("article").getByText(text).waitFor();
   },
@@ -61,7 +62,7 @@ const mainTasks = {
   },
   files: async (page, text) => {
     await page.getByText("in sync").waitFor();
-    await page.setInputFiles("#picker", {
+    await chooseFiles(page.locator("#choose"), {
       name: `${text}.txt`,
       mimeType: "text/plain",
       buffer: Buffer.from(text),
@@ -100,6 +101,13 @@ async function checkContrast(page, name) {
   assert.deepEqual(problems, []);
 }
 
+// Checks that each text field accepts keystrokes.
+async function checkTyping(page) {
+  const fields = page.locator(":is(textarea, input:not([type]), input[type=search]):visible");
+  // Begin with the last field, because a search box can hide the fields below it.
+  for (const field of (await fields.all()).reverse()) await typeInto(field, "a b");
+}
+
 async function saveScreenshot(page, name) {
   if (!process.env.SCREENSHOTS) return;
   await page.screenshot({ path: `${process.env.SCREENSHOTS}/${name}.png` });
@@ -130,6 +138,7 @@ for (const [device, page] of Object.entries({ desktop, phone })) {
     await page.evaluate(() => scrollTo(0, 0));
     await saveScreenshot(page, `${device}-${name}`);
     await checkContrast(page, name);
+    if (page === desktop) await checkTyping(page);
 
     await page.getByRole("link", { name: "voussoir arcade" }).click();
     await page.waitForURL(url);

@@ -1,7 +1,17 @@
 // Checks how Bob can defend himself against a stranger on the chat's page: he can tell a group from
 // a user, see its members, block its owner, and leave it.
 import assert from "node:assert/strict";
+import { randomUUID } from "node:crypto";
+import { Centrifuge } from "centrifuge";
+import { WebSocket } from "ws";
 import { contentWidth, open } from "./browser.mjs";
+import {
+  chooseFiles,
+  deleteWithDoubleClick,
+  pressImpatiently,
+  signIn,
+  typeInto,
+} from "./person.mjs";
 
 const [url, screenshotFolder] = process.argv.slice(2);
 
@@ -19,11 +29,22 @@ const operator = `Basic ${btoa("ada:secret")}`;
 const eve = `Bearer ${(await post(operator, "/accounts", { name: "eve" })).token}`;
 await post(eve, "/conversations", { title: "ada", members: ["bob"] });
 
+// Ada has a second device, so that she can write while Bob has the mouse and the keyboard focus.
+const laptop = new Centrifuge(`${url.replace("http", "ws")}/connection/websocket`, {
+  websocket: WebSocket,
+  token: (await post(operator, "/account/tokens")).token,
+  timeout: 30_000,
+});
+laptop.connect();
+const sendFromLaptop = (text) => laptop.publish("chat:ada.bob", { client_id: randomUUID(), text });
+
+// The direct conversation begins with more messages than the page loads at first.
+await post(operator, "/conversations", { members: ["bob"] });
+for (let number = 1; number <= 55; number++) await sendFromLaptop(`Message ${number}`);
+
 const { browser, page } = await open(url);
 page.on("dialog", (dialog) => dialog.accept());
-await page.getByLabel("Name").fill("ada");
-await page.getByLabel("Password").fill("secret");
-await page.getByRole("button", { name: "Sign in" }).click();
+await signIn(page, "ada");
 
 const [ada, bob] = [0, 1].map((index) => page.locator(".phone").nth(index));
 const press = (phone, name) =>
@@ -34,18 +55,41 @@ async function saveScreenshot(name) {
   if (screenshotFolder) await page.screenshot({ path: `${screenshotFolder}/${name}.png` });
 }
 
+// Holds back everything that the page sends over its WebSockets until `action` has finished.
+async function withDelayedFrames(action) {
+  await page.evaluate(() => {
+    const { send } = WebSocket.prototype;
+    const released = new Promise((resolve) => {
+      window.releaseFrames = resolve;
+    });
+    WebSocket.prototype.send = function (frame) {
+      released.then(() => send.call(this, frame));
+    };
+  });
+
+  await action();
+  await page.evaluate(() => releaseFrames());
+}
+
 async function sendMessage(phone, text) {
-  await phone.getByPlaceholder("Message").fill(text);
+  await typeInto(phone.getByPlaceholder("Message"), text);
   await page.keyboard.press("Enter");
 }
+
+// Bob first gets all messages that he has missed. After a reload, he only gets the last 50.
+await ada.locator("li:last-child [data-state=read]").waitFor();
+await page.reload();
+await bob.getByText("Message 6", { exact: true }).waitFor();
+await press(bob, "Earlier messages");
+await bob.getByText("Message 1", { exact: true }).waitFor();
+assert.equal(await bob.locator("li").count(), 55);
 
 // The list shows the last message of each conversation, newest first, and marks Eve's group as a
 // group.
 await press(bob, "All conversations");
-await ada.getByPlaceholder("Message").fill("Are you on the train yet?");
 // The focused row must keep the keyboard focus when a new message redraws the list.
 await bob.locator("nav button", { hasNotText: "Group" }).focus();
-await ada.locator(".write").evaluate((form) => form.requestSubmit());
+await sendFromLaptop("Are you on the train yet?");
 await bob.locator("nav :focus").getByText("Are you on the train yet?").waitFor();
 assert.deepEqual(await bobsPreviews(), ["Are you on the train yet?", "Group · No messages yet"]);
 await saveScreenshot("list");
@@ -72,10 +116,10 @@ await press(bob, "Back");
 await bob.getByText("You have blocked this user.").waitFor();
 // Ada goes back to the list before the server refuses her message. The text must return as the
 // draft of the conversation in which she wrote it.
-await ada.getByPlaceholder("Message").fill("Hello?");
-await ada.evaluate((phone) => {
-  phone.querySelector(".send").click();
-  phone.querySelector(".back").click();
+await typeInto(ada.getByPlaceholder("Message"), "Hello?");
+await withDelayedFrames(async () => {
+  await press(ada, "Send");
+  await press(ada, "All conversations");
 });
 await ada.getByText("one of you has blocked the other").waitFor();
 assert.equal(await ada.getByPlaceholder("Message").inputValue(), "");
@@ -90,13 +134,30 @@ await bob.getByRole("button", { name: "Unblock ada" }).waitFor({ state: "detache
 await press(bob, "Allow ada");
 await bob.getByText("Groups that you have left").waitFor({ state: "detached" });
 await press(bob, "Back");
-await sendMessage(ada, "Hello again");
-await bob.locator("nav").getByText("Hello again").waitFor();
+
+// A second Enter repeats nothing, but a second message does not have to wait for the first.
+await withDelayedFrames(async () => {
+  await sendMessage(ada, "Hello again");
+  await page.keyboard.press("Enter");
+  await sendMessage(ada, "At last");
+});
+await bob.locator("nav").getByText("At last").waitFor();
+assert.equal(await ada.locator("li", { hasText: "Hello again" }).count(), 1);
+
+// A click must open a conversation even if a message arrives while the mouse button is down.
+await bob.locator("nav button").hover();
+await page.mouse.down();
+await sendFromLaptop("Are you there?");
+await ada.locator("li:has([data-state=delivered])", { hasText: "Are you there?" }).waitFor();
+await page.mouse.up();
+await press(bob, "All conversations");
 
 // Ada deletes an upload.
-await ada
-  .locator("[type=file]")
-  .setInputFiles({ name: "a.png", mimeType: "image/png", buffer: await page.screenshot() });
+await chooseFiles(ada.getByLabel("Send a picture"), {
+  name: "a.png",
+  mimeType: "image/png",
+  buffer: await page.screenshot(),
+});
 await ada.locator("img[src]").waitFor();
 await press(ada, "All conversations");
 await press(ada, "Settings");
@@ -107,19 +168,20 @@ await ada.getByText("Your uploads: 0 kB").waitFor();
 await press(ada, "Back");
 
 // The owner of a group adds and removes members.
-await ada.getByLabel("Names").fill("eve");
-await ada.getByLabel("Title").fill("Masons");
+await typeInto(ada.getByLabel("Names"), "eve");
+await typeInto(ada.getByLabel("Title"), "Masons");
 await press(ada, "Start a conversation");
 await press(ada, "Members");
-await ada.getByLabel("New member").fill("bob");
-await press(ada, "Add member");
+await typeInto(ada.getByLabel("New member"), "bob");
+await pressImpatiently(ada.getByText("Add member"), "PUT", "**/members/bob");
 await ada.getByText("3 members").waitFor();
 await bob.getByText("Masons").waitFor();
 await page.setViewportSize({ width: 375, height: 740 });
 await saveScreenshot("phone-members");
 assert.equal(await contentWidth(page), 375);
-await press(ada, "Remove bob");
+await deleteWithDoubleClick(ada.getByLabel("Remove bob"));
 await bob.getByText("Masons").waitFor({ state: "detached" });
 
+laptop.disconnect();
 await browser.close();
 console.log("passed");

@@ -2,15 +2,14 @@
 import assert from "node:assert/strict";
 import { createServer } from "node:http";
 import { contentWidth, open } from "./browser.mjs";
+import { chooseFiles, pressImpatiently, signIn, typeInto } from "./person.mjs";
 
 const [url, screenshotFolder] = process.argv.slice(2);
 const { browser, page } = await open(url, [
   "--use-fake-device-for-media-stream",
   "--use-fake-ui-for-media-stream",
 ]);
-await page.getByLabel("Name").fill("ada");
-await page.getByLabel("Password").fill("secret");
-await page.getByRole("button", { name: "Sign in" }).click();
+await signIn(page, "ada");
 
 const [ada, bob] = [0, 1].map((index) => page.locator(".phone").nth(index));
 const messageTexts = (phone) => phone.locator("li > span").allTextContents();
@@ -22,7 +21,7 @@ async function saveScreenshot(name) {
 const sentTexts = [];
 
 async function sendMessage(phone, text) {
-  await phone.getByPlaceholder("Message").fill(text);
+  await typeInto(phone.getByPlaceholder("Message"), text);
   await page.keyboard.press("Enter");
   sentTexts.push(text);
 }
@@ -35,10 +34,11 @@ await ada.locator("[data-state=read]").waitFor();
 await sendMessage(bob, "Yes. The long tunnel comes next.");
 await ada.getByText("online", { exact: true }).waitFor();
 
-// Keep pressing the button that cuts the connections, so that the outage lasts until all four
-// messages are typed, even on a slow machine.
+// Cut the connections, and keep repeating the button's request, so that the outage lasts until all
+// four messages are typed, even on a slow machine.
+await Promise.all([page.waitForResponse("**/demo/cut"), page.click("#cut")]);
 const outageTimer = await page.evaluate(() =>
-  setInterval(() => document.querySelector("#cut").click(), 500),
+  setInterval(() => fetch("/demo/cut", { method: "POST" }), 500),
 );
 for (const phone of [ada, bob]) await phone.getByText("connecting").waitFor();
 await sendMessage(ada, "Shall we meet at the old bridge?");
@@ -62,24 +62,38 @@ assert.deepEqual(await ada.locator("li.own > span").allTextContents(), [
 await saveScreenshot("chat");
 
 // This draft must survive the reload, and must not appear in the group that is created below.
-await bob.getByPlaceholder("Message").fill("Only for Ada");
+await typeInto(bob.getByPlaceholder("Message"), "Only for Ada");
 await page.reload();
 await bob.locator("li").nth(5).waitFor();
 assert.deepEqual(await messageTexts(bob), order);
 
-await ada
-  .locator("[type=file]")
-  .setInputFiles({ name: "a.png", mimeType: "image/png", buffer: await page.screenshot() });
+await chooseFiles(ada.getByLabel("Send a picture"), {
+  name: "a.png",
+  mimeType: "image/png",
+  buffer: await page.screenshot(),
+});
 for (const phone of [ada, bob]) await phone.locator("img[src]").evaluate((image) => image.decode());
-await bob.getByLabel("Record a voice note").click();
+
+// A double click must open the microphone only once, or one stream would stay on forever.
+await page.evaluate(() => {
+  const { mediaDevices } = navigator;
+  const getUserMedia = mediaDevices.getUserMedia.bind(mediaDevices);
+  window.microphones = 0;
+  mediaDevices.getUserMedia = (options) => {
+    window.microphones++;
+    return getUserMedia(options);
+  };
+});
+await bob.getByLabel("Record a voice note").dblclick();
+assert.equal(await page.evaluate(() => window.microphones), 1);
 await bob.locator(".record[aria-pressed=true]").click({ delay: 1500 });
 await page.waitForFunction(() => document.querySelector("audio")?.readyState > 0);
 await saveScreenshot("media");
 
 for (const phone of [ada, bob]) await phone.getByLabel("All conversations").click();
-await ada.getByLabel("Names").fill("bob");
-await ada.getByLabel("Title").fill("Masons");
-await ada.getByText("Start a conversation").click();
+await typeInto(ada.getByLabel("Names"), "bob");
+await typeInto(ada.getByLabel("Title"), "Masons");
+await pressImpatiently(ada.getByText("Start a conversation"), "POST", "**/conversations");
 await sendMessage(ada, "<b>not bold</b>");
 await saveScreenshot("list");
 await bob.getByRole("button", { name: "Masons 1" }).click();

@@ -2,6 +2,7 @@
 // the signed-in user.
 import assert from "node:assert/strict";
 import { contentWidth, open } from "./browser.mjs";
+import { chooseFiles, pressImpatiently, signIn, typeInto, typeQuery } from "./person.mjs";
 
 const [url, screenshotFolder] = process.argv.slice(2);
 const { browser, page } = await open(url);
@@ -32,7 +33,7 @@ const waitForText = (text) => page.getByText(text).first().waitFor();
 const firstArticle = page.locator("article").first();
 
 async function publishPost(text) {
-  await page.fill("#text", text);
+  await typeInto(page.locator("#text"), text);
   await page.click("#send");
   await page.locator("article").getByText(text).waitFor();
 }
@@ -43,12 +44,17 @@ const { followers_count } = await getJson("accounts/lookup?acct=stella");
 const followers = followers_count.toLocaleString("en");
 const followersAfterUnfollow = (followers_count - 1).toLocaleString("en");
 
-await page.fill("[name=name]", "ada");
-await page.fill("[name=password]", "secret");
-await page.keyboard.press("Enter");
+await signIn(page, "ada");
 await waitForText(`${users} users`);
 await page.getByText(`stella · ${followers} followers`).click();
-await publishPost("The new album is out on Friday.");
+
+// After a failed request, the form still has its text, and can be sent again.
+await page.route("**/statuses", (route) => route.abort(), { times: 1 });
+await typeInto(page.locator("#text"), "The new album is out on Friday.");
+await page.click("#send");
+await waitForText("The service does not answer.");
+await pressImpatiently(page.locator("#send"), "POST", "**/statuses");
+await page.locator("article").getByText("The new album is out on Friday.").waitFor();
 await waitForText("Into no timeline");
 await page.getByText("ada · 120 followers").click();
 await publishPost("The last stone of the arch is in place, and it stands.");
@@ -88,7 +94,7 @@ assert.ok(
 await saveScreenshot("phone");
 
 await page.getByText("ada · 120 followers").click();
-await page.setInputFiles("#files", "../../feed/web/avatar.png");
+await chooseFiles(page.locator("#attach"), "../../feed/web/avatar.png");
 await publishPost("An image");
 assert.equal(
   await firstArticle
@@ -101,8 +107,8 @@ await page.locator("article").nth(39).waitFor();
 
 // The draft of a new post must not appear in the form for a reply.
 const readDraft = () => Promise.all([page.inputValue("#text"), page.textContent("#attach")]);
-await page.fill("#text", "Not a reply");
-await page.setInputFiles("#files", "../../feed/web/avatar.png");
+await typeInto(page.locator("#text"), "Not a reply");
+await chooseFiles(page.locator("#attach"), "../../feed/web/avatar.png");
 await firstArticle.locator(".reply").click();
 assert.deepEqual(await readDraft(), ["", "Attach"]);
 await publishPost("A reply");
@@ -127,7 +133,7 @@ await page.locator("#posts[data-empty*='does not exist']:empty").waitFor();
 assert.ok(await page.locator("#compose").isHidden());
 
 // Search leads to a profile.
-await page.getByRole("searchbox").fill("ste");
+await typeQuery(page.getByRole("searchbox"), "ste");
 await page.locator("article.user").getByText(`${followers} followers`).waitFor();
 assert.deepEqual(await readDraft(), ["Not a reply", "1 file"]);
 await saveScreenshot("search");

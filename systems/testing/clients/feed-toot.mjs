@@ -7,6 +7,7 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { open } from "./browser.mjs";
+import { pressImpatiently, signIn } from "./person.mjs";
 
 const { host } = new URL(process.argv[2]);
 const folder = mkdtempSync(join(tmpdir(), "toot-"));
@@ -25,11 +26,9 @@ const link = await new Promise((resolve) =>
 );
 
 const { browser, page } = await open(link);
-await page.fill("[name=name]", "bob");
-await page.fill("[name=password]", "secret");
-await page.keyboard.press("Enter");
+await signIn(page, "bob");
 await page.getByText("It can read, post, delete, like, and follow as bob").waitFor();
-await page.click("#allow");
+await pressImpatiently(page.locator("#allow"), "POST", /oauth\/authorize/);
 
 // Answer toot's two prompts: do not open a browser, and here is the authorization code.
 const code = await page.locator("#code:visible").textContent();

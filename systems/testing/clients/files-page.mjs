@@ -4,6 +4,13 @@ import { createCipheriv, createHash, randomBytes } from "node:crypto";
 import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { createServer } from "node:http";
 import { open } from "./browser.mjs";
+import {
+  chooseFiles,
+  doubleClickAcrossRedraw,
+  pressImpatiently,
+  signIn,
+  typeInto,
+} from "./person.mjs";
 
 const [url, folder, screenshotFolder] = process.argv.slice(2);
 const { browser, page } = await open(url, [
@@ -12,14 +19,8 @@ const { browser, page } = await open(url, [
 ]);
 page.setDefaultTimeout(120_000);
 
-async function signIn(page) {
-  await page.getByLabel("Name").fill("ada");
-  await page.getByLabel("Password").fill("secret");
-  await page.getByRole("button", { name: "Sign in" }).click();
-  await page.getByText("in sync").waitFor();
-}
-
-await signIn(page);
+await signIn(page, "ada");
+await page.getByText("in sync").waitFor();
 
 const devtools = await page.context().newCDPSession(page);
 const folderEntry = (name) =>
@@ -181,7 +182,7 @@ assert.equal(await folderEntry("Bridge").locator(":focus").textContent(), "Unsha
 await saveScreenshots("folder");
 await folderEntry("survey.mov").getByRole("button", { name: "History" }).click();
 await page.getByText("History of survey.mov").waitFor();
-await page.getByRole("button", { name: "Restore", exact: true }).click();
+await pressImpatiently(page.getByText("Restore", { exact: true }), "POST", /versions\/survey/);
 await versions.nth(2).waitFor();
 assert.equal(await fetchEtag("/dav/survey.mov", { method: "HEAD" }), firstEtag);
 
@@ -212,15 +213,15 @@ const readPlanIn = async (folder) =>
   ).text();
 await pressButton(page, "Show all");
 await pressButton(page, "New folder");
-await dialog.getByRole("textbox").fill("Archive");
-await pressButton(dialog, "Create");
+await typeInto(dialog.getByRole("textbox"), "Archive");
+await pressImpatiently(dialog.getByText("Create"), "MKCOL", "**/dav/Archive");
 await folderEntry("Archive").waitFor();
 await pressButton(folderEntry("Bridge"), "Rename");
-await dialog.getByRole("textbox").fill("Archive");
+await typeInto(dialog.getByRole("textbox"), "Archive");
 await pressButton(dialog, "Rename");
 await dialog.getByText("Something with this name is already there.").waitFor();
 await saveScreenshots("rename");
-await dialog.getByRole("textbox").fill("Brücke");
+await typeInto(dialog.getByRole("textbox"), "Brücke");
 await pressButton(dialog, "Rename");
 await folderEntry("Brücke").locator(":focus", { hasText: "Rename" }).waitFor();
 await pressButton(folderEntry("Brücke"), "Move");
@@ -242,6 +243,14 @@ for (const restore of [undoDeletion, restoreFromHistory]) {
   assert.equal(await readPlanIn("/Archive/Brücke"), "three arches");
 }
 await pressButton(page, "Close");
+await pressButton(page, "Clear");
+await page.locator("#uploads").waitFor({ state: "hidden" });
+
+// A double click opens a folder, but not the subfolder that appears in its place.
+await page.evaluate(() => scrollTo(0, 0));
+await doubleClickAcrossRedraw(folderEntry("Archive").getByRole("link"));
+assert.equal(new URL(page.url()).hash, "#/Archive");
+await page.goBack();
 
 // The page shows the space that the chunks of an abandoned upload take, and can discard them.
 await fetchFromOtherDevice(`/chunks/${createHash("sha256").update("rest").digest("hex")}`, {
@@ -255,11 +264,14 @@ await page.locator("#unfinished").waitFor({ state: "hidden" });
 // Without HTTPS or localhost, the page is not a secure context and cannot hash chunks, so it sends
 // whole files.
 await visitor.goto(url.replace("127.0.0.1", "files.test"));
-await signIn(visitor);
+await signIn(visitor, "ada");
+await visitor.getByText("in sync").waitFor();
 assert.equal(await visitor.evaluate(() => isSecureContext), false);
-await visitor
-  .locator("#picker")
-  .setInputFiles({ name: "plain.txt", mimeType: "text/plain", buffer: Buffer.from("plain") });
+await chooseFiles(visitor.locator("#choose"), {
+  name: "plain.txt",
+  mimeType: "text/plain",
+  buffer: Buffer.from("plain"),
+});
 await pressButton(folderEntry("plain.txt"), "Delete");
 await folderEntry("plain.txt").waitFor({ state: "detached" });
 await page.locator("aside li", { hasText: "plain.txt" }).nth(1).waitFor();

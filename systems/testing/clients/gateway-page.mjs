@@ -3,6 +3,7 @@
 import assert from "node:assert/strict";
 import { readFileSync, writeFileSync } from "node:fs";
 import { contentWidth, open } from "./browser.mjs";
+import { typeInto } from "./person.mjs";
 
 const [url, token, gateway, config] = process.argv.slice(2);
 const { browser, page } = await open(`${url}/#token=wrong`);
@@ -26,14 +27,27 @@ await page.locator("#refused li", { hasText: "127.0.0.1" }).getByText("rate limi
 await page.getByRole("button", { name: "drain orders-0" }).click();
 await dialog.getByText("The token is wrong").waitFor();
 await page.keyboard.press("Escape");
+
+// Selected text must survive the next sample. The rows are replaced until then, so aim at the list.
+await page.locator("#errors").getByText("first").waitFor();
+const position = await page.locator("#errors").evaluate((list) => {
+  const listBox = list.getBoundingClientRect();
+  const [textBox] = list.querySelector("[data-f=way]").getClientRects();
+  return { x: textBox.x - listBox.x + 5, y: textBox.y - listBox.y + 5 };
+});
+await page.dblclick("#errors", { position });
+const routeRow = await page.locator("#routes > *").first().elementHandle();
+await routeRow.waitForElementState("hidden");
+assert.equal(await page.evaluate(() => `${getSelection()}`), "orders");
+
 page.once("dialog", (prompt) => prompt.accept(token));
-await page.locator("#errors").getByRole("button", { name: "first" }).dispatchEvent("click");
+await page.locator("#errors").getByRole("button", { name: "first" }).click();
 await dialog
   .getByText(/orders-0, .* ms: .*refused/)
   .first()
   .waitFor();
 await page.keyboard.press("Escape");
-await page.getByLabel("Id of a request").fill("second");
+await typeInto(page.getByLabel("Id of a request"), "second");
 await page.keyboard.press("Enter");
 await dialog.getByText("429 (rate limited)").waitFor();
 await dialog.getByText("default, 0 left").waitFor();

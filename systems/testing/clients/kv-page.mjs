@@ -2,17 +2,27 @@
 import assert from "node:assert/strict";
 import Redis from "ioredis";
 import { open } from "./browser.mjs";
+import { pressImpatiently, typeInto } from "./person.mjs";
 
 const [url, screenshotFolder] = process.argv.slice(2);
 const { browser, page } = await open(url);
 const nodeState = (index) => page.locator("#nodes tr").nth(index).locator(".state");
 const nodeButton = (index, name) =>
   page.locator("#nodes tr").nth(index).getByRole("button", { name });
+
+// The page must reconnect if its event stream fails once with status 503.
+await page.route("**/events", (route) => route.fulfill({ status: 503 }), { times: 1 });
+await page.reload();
 await nodeState(4).getByText("up").waitFor();
 await page.locator("#ring path").nth(100).waitFor({ state: "attached" });
 
-await page.fill("#key", "greeting");
+// The page says so while a lookup fails, and recovers by itself.
+let isReachable = false;
+await page.route("**/keys/*", (route) => (isReachable ? route.continue() : route.abort()));
+await typeInto(page.locator("#key"), "greeting");
 await page.click("#find button");
+await page.locator("#holders .error").waitFor();
+isReachable = true;
 await page.getByText("“hello”").first().waitFor();
 assert.equal(await page.locator("#holders p").count(), 3);
 if (screenshotFolder) await page.screenshot({ path: `${screenshotFolder}/ring.png` });
@@ -53,5 +63,12 @@ const [repair] = await Promise.all([
   page.getByText("Repair the network").click(),
 ]);
 assert.deepEqual(repair.request().postDataJSON(), { partition: [] });
+
+// Answer in the launcher's place, because the test needs no sixth node.
+await page.route("**/actions", (route) => route.fulfill({ status: 204 }));
+await Promise.all([
+  page.waitForResponse("**/actions"),
+  pressImpatiently(page.getByText("Add a node"), "POST", "**/actions"),
+]);
 await browser.close();
 console.log("passed");

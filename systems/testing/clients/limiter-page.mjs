@@ -30,12 +30,13 @@ for (const [name, page, press] of [
 
   await page[press]("#click");
   await algorithmLane("Sliding log").getByLabel("1 of 1 clicks pass").waitFor();
-  // Start a new round, and click from inside the page, so that the eight clicks come in a quick
+  // Start a new round, and stop the page's clock, so that the eight clicks count as a quick
   // burst even on a slow machine.
   await page.getByText("Steady clicks")[press]();
-  await page.locator("#click").evaluate((button) => {
-    for (let count = 0; count < 8; count++) button.click();
+  await page.evaluate(() => {
+    performance.now = () => 0;
   });
+  await page.click("#click", { clickCount: 8 });
   await algorithmLane("Sliding log").getByLabel("5 of 8 clicks pass").waitFor();
   await page.getByText(/would deny [1-9]/).waitFor();
   await page.getByText(expectedStatus).waitFor();

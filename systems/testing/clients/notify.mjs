@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
 import { createInterface } from "node:readline";
 import { open } from "./browser.mjs";
+import { pressImpatiently, typeInto } from "./person.mjs";
 
 const [program, data, screenshotFolder] = process.argv.slice(2);
 const node = spawn(program, ["--listen", "127.0.0.1:0", "--data", data], {
@@ -29,7 +30,7 @@ async function toggleProvider(name, button, newLabel) {
 }
 
 await waitForText("header", "live");
-await page.click("#shipped");
+await pressImpatiently(page.locator("#shipped"), "POST", "**/events");
 await waitForText("#phone", "via push-1");
 await waitForText("#phone", "via sms-1");
 await waitForText("#mail", "Hello Ada");
@@ -62,7 +63,7 @@ if (screenshotFolder) {
     animations: "disabled",
   });
 }
-await page.click("#dead button");
+await pressImpatiently(page.locator("#dead button"), "POST", "**/replay");
 await waitForText("#phone", "Your sign-in code");
 
 // The page must reconnect if its event stream fails once with status 502.
@@ -80,15 +81,31 @@ await page.evaluate(() => fetch("/ada", { method: "POST", body: "<img src=x>" })
 await waitForText("#app", "<img src=x>");
 await waitForText("#waiting", "opted out");
 
+// Each click on "New like" counts, however quickly it follows the previous one.
+await page.dblclick("#liked");
+await page.locator("#app article", { hasText: "like" }).nth(1).waitFor();
+
+// On a 12-hour clock, the hour is invalid after its first digit. That must not disturb the typing.
+const waitForSavedEnd = (time) =>
+  page.waitForResponse((response) => response.request().postData()?.includes(`"to":"${time}"`));
+await Promise.all([waitForSavedEnd("07:00"), page.getByLabel("Quiet hours").check()]);
+await page.click("[name=to]", { position: { x: 12, y: 12 } });
+await Promise.all([waitForSavedEnd("01:00"), page.keyboard.type("01")]);
+await Promise.all([waitForSavedEnd("01:03"), page.keyboard.type("3")]);
+await Promise.all([waitForSavedEnd("01:30"), page.keyboard.type("0")]);
+await page.reload();
+await waitForText("header", "live");
+assert.equal(await page.inputValue("[name=to]"), "01:30");
+
 // The sign-in link works only once, and Bob sees neither Ada's messages nor the operator's tools.
 await page.click("#sign-out");
 await waitForText("#sign-in", "Password");
 await page.goto(link);
 await waitForText("#sign-in", "This link has been used");
 if (screenshotFolder) await page.screenshot({ path: `${screenshotFolder}/notify-sign-in.png` });
-await page.fill("[name=name]", "bob");
-await page.fill("[name=password]", printed.match(/password of bob: (.*)/)[1]);
-await page.click("#sign-in button");
+await typeInto(page.locator("[name=name]"), "bob");
+await typeInto(page.locator("[name=password]"), printed.match(/password of bob: (.*)/)[1]);
+await pressImpatiently(page.locator("#sign-in button"), "POST", "**/account/session");
 await waitForText("header", "live");
 assert.equal(await page.locator("article").count(), 0);
 assert.ok(await page.isHidden("#operator"));

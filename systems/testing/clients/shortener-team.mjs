@@ -1,6 +1,7 @@
 // Uses the shortener as an office would: under a host name, and over plain HTTP. The server allows
 // two new links per hour.
 import assert from "node:assert/strict";
+import { pressImpatiently, typeInto } from "./person.mjs";
 import {
   checkNonAsciiKeysAreRefused,
   withHostName,
@@ -27,7 +28,7 @@ await page.evaluate(
 assert.equal(await redirectTargetOf("evil"), null);
 
 await page.goto(shortenerUrl);
-await page.fill("#url", "example.com/page");
+await typeInto(page.locator("#url"), "example.com/page");
 await press("Shorten");
 await press("Copy");
 await page.press("#url", "Control+v");
@@ -40,52 +41,68 @@ await page.getByText(/too many links. Try again in \d+ s/).waitFor();
 
 await page.getByRole("link", { name: "team page" }).click();
 await checkNonAsciiKeysAreRefused(page);
-await page.fill("#key", "wrong");
+await typeInto(page.locator("#key"), "wrong");
 await press("Sign in");
 await waitForText("The key is wrong.");
-await page.fill("#key", key);
+await typeInto(page.locator("#key"), key);
 await press("Sign in");
 await press("New link");
-await page.getByLabel("Long URL").fill("example.com/spring");
-await page.getByLabel("Alias").fill("sale");
-await page.getByLabel("Title").fill("Spring sale");
-await page.getByLabel("Tags").fill("Campaign, newsletter");
+await typeInto(page.getByLabel("Long URL"), "example.com/spring");
+await typeInto(page.getByLabel("Alias"), "sale");
+await typeInto(page.getByLabel("Title"), "Spring sale");
+await typeInto(page.getByLabel("Tags"), "Campaign, newsletter");
 await saveScreenshots(page, "edit");
-
-// A double click on "Save" must create only one link.
-let posts = 0;
-page.on("request", (request) => {
-  if (request.method() === "POST") posts++;
-});
-await page.getByRole("button", { name: "Save" }).evaluate((save) => {
-  save.click();
-  save.click();
-});
+await pressImpatiently(page.locator("#save"), "POST", "**/short-urls");
 await waitForText("2 links");
-assert.equal(posts, 1, "requests after a double click");
 await saveScreenshots(page, "team");
 
 await press("campaign");
 await waitForText("1 link");
 await press("Edit");
-await page.getByLabel("Long URL").fill("https://example.com/summer");
-// While the form is open, a colleague changes the title. Saving the form must not undo that.
+await typeInto(page.getByLabel("Long URL"), "https://example.com/summer");
+// While the form is open, a colleague changes two fields. Saving the form must not undo that.
 const headers = { "x-api-key": key, "content-type": "application/json" };
 await fetch(`${url}/rest/v3/short-urls/sale`, {
   method: "PATCH",
   headers,
-  body: JSON.stringify({ title: "Summer sale" }),
+  body: JSON.stringify({ title: "Summer sale", validUntil: new Date("2099-08-31T18:30") }),
 });
 await press("Save");
 await waitForText("Summer sale · https://example.com/summer");
 assert.equal(await page.textContent("#links :focus"), "Edit");
 assert.equal(await redirectTargetOf("sale"), "https://example.com/summer");
 
+await press("Edit");
+assert.equal(await page.getByLabel("Expires").inputValue(), "2099-08-31T18:30");
+await press("Cancel");
+
+// A rate limit on reads has nothing to do with creating links.
+const refusal = { status: 429, headers: { "retry-after": "1" }, json: { detail: "Slow down." } };
+await page.route(/short-urls\?/, (route) => route.fulfill(refusal), { times: 1 });
+await press("campaign");
+await waitForText("Slow down.");
+
 page.on("dialog", (dialog) => dialog.accept());
 await press("Edit");
 await press("Delete");
 await waitForText("0 links");
 assert.equal(await redirectTargetOf("sale"), null);
+
+// After the only link of the second page is deleted, the first page appears.
+for (let number = 0; number < 20; number++) {
+  const body = JSON.stringify({ longUrl: `https://example.com/${number}` });
+  await fetch(`${url}/rest/v3/short-urls`, { method: "POST", headers, body });
+}
+await typeInto(page.getByLabel("Search"), "");
+await press("Older");
+await press("Newer");
+await press("Older");
+await page.locator("#newer").waitFor();
+await press("Edit");
+await press("Delete");
+await waitForText("20 links");
+assert.equal(await page.locator("article").count(), 20);
+
 await press("Sign out");
 await page.locator("#key").waitFor();
 await browser.close();

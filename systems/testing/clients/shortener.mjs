@@ -1,12 +1,34 @@
 // Shortens a link in a browser, follows it, and reads its statistics.
 import assert from "node:assert/strict";
 import { open } from "./browser.mjs";
+import { pressImpatiently, typeInto } from "./person.mjs";
 import { saveScreenshots } from "./site.mjs";
+import { waitUntil } from "./wait.mjs";
 
 const [url] = process.argv.slice(2);
 const { browser, page } = await open(url);
-await page.fill("#url", "https://example.com/a/very/long/address?with=parameters");
+await typeInto(page.locator("#url"), "https://example.com/a/very/long/address?with=parameters");
+
+// An invalid alias is pointed out even if the options are closed.
+await page.getByText("Options").click();
+await typeInto(page.getByLabel("Alias"), "a b");
+await page.getByText("Options").click();
 await page.click("form button");
+await page.locator("[name=alias]:focus").waitFor();
+await typeInto(page.getByLabel("Alias"), "");
+
+// A request that hangs locks the form for only 30 seconds.
+await page.clock.install();
+let hangingRoute;
+await page.route("**/shorten", (route) => {
+  if (hangingRoute) route.continue();
+  else hangingRoute = route;
+});
+await page.click("form button");
+await waitUntil("the request hangs", () => hangingRoute);
+await page.clock.fastForward(30_000);
+
+await pressImpatiently(page.locator("form button"), "POST", "**/shorten");
 const link = page.locator("a.short");
 await link.waitFor();
 const shortUrl = await link.getAttribute("href");
@@ -18,9 +40,10 @@ const qrCodeWidth = await page.locator("article img").evaluate(async (image) => 
 });
 assert.ok(qrCodeWidth > 100, "the QR code has no size");
 
-await page.fill("#url", url);
+await typeInto(page.locator("#url"), url);
 await page.click("form button");
 await page.getByText("itself a short URL").waitFor();
+assert.equal(await link.count(), 1);
 
 const agents = ["Firefox", "Chrome", "Firefox", "Safari", "Edg"];
 const sites = ["news.example", "chat.example", "news.example"];

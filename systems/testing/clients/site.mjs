@@ -4,6 +4,7 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import { createServer } from "node:http";
 import { open } from "./browser.mjs";
+import { typeInto } from "./person.mjs";
 
 // Replaces the loopback address in a URL with a host name. The browser of `openWithTestSites`
 // resolves all names that end in `.test` to this machine.
@@ -30,7 +31,7 @@ export async function openWithTestSites(html) {
 // would look signed in, and would report each failed request as an outage.
 export async function checkNonAsciiKeysAreRefused(page) {
   for (const key of ["ключ", "clé", "key🔑"]) {
-    await page.fill("#key", key);
+    await typeInto(page.locator("#key"), key);
     await page.press("#key", "Enter");
     assert.equal(await page.evaluate(() => sessionStorage.secret), undefined, key);
     assert.notEqual(await page.locator("#key").evaluate((field) => field.validationMessage), "");

@@ -5,6 +5,7 @@ import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { createServer, request } from "node:http";
 import { once } from "node:events";
+import { pressImpatiently, typeInto, typeQuery } from "./person.mjs";
 import { checkNonAsciiKeysAreRefused, saveScreenshots, openWithTestSites } from "./site.mjs";
 
 const [url, key] = process.argv.slice(2);
@@ -23,6 +24,9 @@ const proxy = createServer((incoming, outgoing) => {
       response.pipe(outgoing);
     },
   );
+  // The page cancels a request when the next key is pressed, so ignore errors.
+  forwarded.on("error", () => outgoing.destroy());
+  incoming.on("error", () => forwarded.destroy());
   incoming.pipe(forwarded);
 });
 await once(proxy.listen(0, "127.0.0.1").unref(), "listening");
@@ -41,7 +45,7 @@ async function fetchSuggestions() {
 
 // Submits a search, and returns the status with which the server answered the report about it.
 async function search(text) {
-  await page.fill("input", text);
+  await typeInto(page.locator("input"), text);
   const searched = once(proxy, "searched", { signal: AbortSignal.timeout(30_000) });
   const [[status]] = await Promise.all([
     searched,
@@ -52,7 +56,7 @@ async function search(text) {
 }
 
 await page.goto("http://shop.test");
-await page.fill("input", "sytsem");
+await typeQuery(page.locator("input"), "sytsem");
 await page.getByRole("option", { name: "system design primer" }).waitFor();
 await saveScreenshots(page, "shop");
 await Promise.all([
@@ -85,7 +89,7 @@ await page.goto(`${suggestUrl}/moderation`);
 page.on("dialog", (dialog) => dialog.accept());
 await checkNonAsciiKeysAreRefused(page);
 for (const attempt of ["wrong", key]) {
-  await page.fill("#key", attempt);
+  await typeInto(page.locator("#key"), attempt);
   await page.press("#key", "Enter");
   await page.getByText(attempt === key ? "The latest phrases" : "The key is wrong.").waitFor();
 }
@@ -97,7 +101,10 @@ await page
   .click();
 await page.getByText("Blocked.", { exact: true }).waitFor();
 assert.equal(await page.getByRole("row").count(), 1);
-await page.getByLabel("Id or IP address").fill(user);
+await typeInto(page.getByLabel("Word or phrase"), "system design primer");
+await pressImpatiently(page.getByRole("button", { name: "Unblock" }), "POST", "**/unblock");
+await page.getByText("Unblocked.").waitFor();
+await typeInto(page.getByLabel("Id or IP address"), user);
 await page.getByRole("button", { name: "Erase all searches" }).click();
 await page.getByText("Erased.").waitFor();
 assert.deepEqual(await fetchSuggestions(), []);

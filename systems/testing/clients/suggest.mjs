@@ -1,10 +1,13 @@
 // Types into the search box on the page of `suggest`, and checks the suggestions.
 import assert from "node:assert/strict";
 import { open } from "./browser.mjs";
+import { typeInto, typeQuery } from "./person.mjs";
 import { saveScreenshots } from "./site.mjs";
+import { waitUntil } from "./wait.mjs";
 
 const [url] = process.argv.slice(2);
 const { browser, page } = await open(url);
+const box = page.locator("input[name=q]");
 const options = page.locator("[role=option]");
 const suggestionTexts = () => options.allTextContents();
 const waitForTopSuggestion = (text) =>
@@ -15,7 +18,7 @@ const waitForTopSuggestion = (text) =>
 
 // Popular searches come first, even before a letter is typed.
 await waitForTopSuggestion("system design");
-await page.locator("input[name=q]").pressSequentially("sytsem");
+await typeInto(box, "sytsem");
 // The responses for the first few letters start with the same phrase, but highlight less of it. So
 // wait until the whole word is highlighted.
 await page.waitForFunction(
@@ -34,15 +37,14 @@ await page.route("**/complete", async (route) => {
   if (route.request().postDataJSON().q === "wea") await lateResponseIsReleased;
   await route.continue().catch(() => {});
 });
-await page.fill("input[name=q]", "wea");
-await page.fill("input[name=q]", "weather tom");
+await typeQuery(box, "weather tom");
 await waitForTopSuggestion("weather tomorrow");
 releaseLateResponse();
 await page.waitForTimeout(300);
 assert.equal((await suggestionTexts())[0], "weather tomorrow");
 
 // The keyboard moves through the suggestions and back to what was typed.
-await page.fill("input[name=q]", "symp");
+await typeQuery(box, "symp");
 await waitForTopSuggestion("symphony");
 await page.keyboard.press("ArrowDown");
 await page.keyboard.press("ArrowDown");
@@ -61,8 +63,17 @@ assert.equal((await report).postDataJSON().picked, true);
 assert.equal(await page.inputValue("input[name=q]"), second);
 
 // The phrase that this browser has just searched for now comes first.
-await page.fill("input[name=q]", "sym");
+await typeQuery(box, "sym");
 await page.getByRole("option", { name: "symbol", exact: true }).waitFor();
 await waitForTopSuggestion(second);
+
+// The open list follows the width of the window.
+await page.setViewportSize({ width: 360, height: 500 });
+await waitUntil("the list fits", async () => (await options.first().boundingBox()).width < 360);
+
+// In such a short window, the button moves when the list closes. The click must still reach it.
+await page.locator("#clear").evaluate((button) => button.scrollIntoView({ block: "end" }));
+await page.click("#clear", { delay: 50 });
+await page.getByText("Cleared").waitFor();
 await browser.close();
 console.log("passed");

@@ -3,19 +3,43 @@
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { open } from "./browser.mjs";
+import { chooseFiles, deleteWithDoubleClick, pressImpatiently, typeInto } from "./person.mjs";
 import { waitForVideo } from "./video.mjs";
 
 const [url, path] = process.argv.slice(2);
+const authorization = `Basic ${btoa("bob:secret")}`;
+const { token } = await (
+  await fetch(new URL("/account/tokens", url), { method: "POST", headers: { authorization } })
+).json();
+
+// Write one comment more than the page loads at first.
+for (let number = 1; number <= 51; number++) {
+  await fetch(new URL("/videos/sample/comments", url), {
+    method: "POST",
+    headers: { authorization: `Bearer ${token}` },
+    body: JSON.stringify({ text: `Number ${number}` }),
+  });
+}
+
 const { browser, page } = await open(url);
 page.setDefaultTimeout(90_000);
 const button = (name) => page.getByRole("button", { name, exact: true });
 
-// When a guest likes a video, the page asks for a password, and then sends the like.
 await button("Sign in").waitFor();
-await page.getByLabel("Comment").fill("<b>Sharp</b> colors");
+await pressImpatiently(button("Older comments"), "GET", /comments\?before/);
+await page.locator("#comments li").nth(50).waitFor();
+
+// A guest can cancel the sign-in form. The page must then forget what the guest had pressed.
+await button("Subscribe").click();
+await button("Cancel").click();
+// The page loads comments one request at a time, so a repeated page would only have come by now.
+assert.equal(await page.locator("#comments li").count(), 51);
+
+// When a guest likes a video, the page asks for a password, and then sends the like.
+await typeInto(page.getByLabel("Comment"), "<b>Sharp</b> colors");
 await button("Like · 0").click();
-await page.getByLabel("Name").fill("bob");
-await page.getByLabel("Password").fill("secret");
+await typeInto(page.getByLabel("Name"), "bob");
+await typeInto(page.getByLabel("Password"), "secret");
 // While it sends the like, the page also fetches the video again. Delay that response, which has no
 // likes yet, to check that it does not hide the new like.
 const videoBeforeLike = await (await fetch(new URL("/videos/sample", url))).json();
@@ -31,10 +55,11 @@ const lateResponse = page.waitForResponse(
 await page.keyboard.press("Enter");
 await lateResponse;
 await button("Like · 1").waitFor();
-await page.locator("#subscribe").click();
+await page.locator("#subscribe[aria-pressed=false]").click();
 await page.locator("#subscribe[aria-pressed=true]").waitFor();
-await button("Send").click();
+await pressImpatiently(button("Send"), "POST", "**/comments");
 await page.getByText("<b>Sharp</b> colors").waitFor();
+await deleteWithDoubleClick(button("Remove").first());
 
 // Abort the first two requests for the upload, so that the page has to retry.
 await page.route("**/uploads/*", (route) => route.abort(), { times: 2 });
@@ -44,14 +69,13 @@ const files = {
   "Half.mp4": clip.subarray(0, clip.length / 2),
   "Letter.txt": Buffer.from("Dear Ada"),
 };
-await page
-  .locator("#file")
-  .setInputFiles(
-    Object.entries(files).map(([name, buffer]) => ({ name, buffer, mimeType: "video/mp4" })),
-  );
+await chooseFiles(
+  page.locator("#drop"),
+  Object.entries(files).map(([name, buffer]) => ({ name, buffer, mimeType: "video/mp4" })),
+);
 await page.locator("#unfinished li", { hasText: "Half" }).getByText("ends too early").waitFor();
 await page.locator("#unfinished li", { hasText: "Letter" }).getByText("is not a video").waitFor();
-await page.getByLabel("Comment").fill("About the test picture");
+await typeInto(page.getByLabel("Comment"), "About the test picture");
 await page.getByRole("link", { name: "My cat" }).click();
 await waitForVideo(page, (video) => video.videoHeight === 48);
 assert.equal(await page.getByLabel("Comment").inputValue(), "");
@@ -59,9 +83,7 @@ assert.equal(await page.getByLabel("Comment").inputValue(), "");
 await page.setViewportSize({ width: 360, height: 740 });
 assert.ok(await page.evaluate(() => document.documentElement.scrollWidth <= innerWidth));
 
-// Type with real keystrokes, because `fill` would not notice a handler that cancels them.
-await page.getByLabel("Search titles").pressSequentially("pict");
-assert.equal(await page.getByLabel("Search titles").inputValue(), "pict");
+await typeInto(page.getByLabel("Search titles"), "pict");
 await page.getByRole("link", { name: "My cat" }).waitFor({ state: "detached" });
 await page.getByRole("link", { name: "Test picture" }).waitFor();
 
@@ -73,10 +95,6 @@ await button("Sign out bob").waitFor();
 assert.equal(await page.getByLabel("Comment").inputValue(), "About the test picture");
 
 // A page on another origin can upload with tus-js-client and a token.
-const authorization = `Basic ${btoa("bob:secret")}`;
-const { token } = await (
-  await fetch(new URL("/account/tokens", url), { method: "POST", headers: { authorization } })
-).json();
 await page.goto(new URL("/healthz", url).href.replace("127.0.0.1", "localhost"));
 await page.addScriptTag({ path: "node_modules/tus-js-client/dist/tus.min.js" });
 await page.evaluate(

@@ -21,7 +21,7 @@ await page.evaluate(() => {
     if (document.querySelector("video:last-child").paused) window.stops++;
   }, 20);
 });
-await page.getByRole("slider").fill("0");
+await page.getByRole("slider").press("Home");
 await page.getByText("80 kbit/s").first().waitFor();
 await waitForVideo(
   page,
@@ -38,7 +38,7 @@ await page.locator("video").evaluate((video) => {
   video.textTracks[1].mode = "showing";
 });
 const germanSound = page.waitForResponse(/\/3-[1-9]\.m4s$/);
-await page.getByLabel("Language of the sound").selectOption({ label: "German" });
+await page.getByLabel("Language of the sound").press("ArrowDown");
 await germanSound;
 await waitForVideo(
   page,
