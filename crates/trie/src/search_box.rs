@@ -102,7 +102,7 @@ impl SearchBox {
     /// |---|---|---|
     /// | 1 | is the query; the same case and accents come first | `New York` |
     /// | 2 | begins with the query | `New York Mills` |
-    /// | 3 | has the query's words, or words that begin with them; whole words come first | `West New York`, then `Newton, Yorkshire` |
+    /// | 3 | has the query's words, or words that begin with them; whole words come first, except for a last word with no space after it | `West New York`, then `Newton, Yorkshire` |
     /// | 4 | has such words, with up to one typo in each | `Upper New Fork` |
     /// | 5 | begins with the query except for one typo, such as a wrong space | `Newyork Pizza` |
     /// | 6 | matches as in step 4 or 5, but with two typos | `New Yarmouth` |
@@ -121,8 +121,9 @@ impl SearchBox {
     /// share a fixed amount of work, which takes 5 to 20 ms on a slow server. When that is used
     /// up, the iterator ends early, so the least close matches and the lowest weights go missing.
     /// That can happen if each word of the query is in tens of thousands of rows, or if thousands
-    /// of words resemble one of the query's. The limit never hides a row whose name is the query,
-    /// or begins with it.
+    /// of words resemble one of the query's. Matches with two typos also go missing if tens of
+    /// thousands of names use a script with many characters, such as Chinese. The limit never hides
+    /// a row whose name is the query, or begins with it.
     ///
     /// Two costs come on top. [`Hit::spans`] can take a few milliseconds for a hostile name. And
     /// the iterator has to skip the other names of each row that it has returned, so do not let

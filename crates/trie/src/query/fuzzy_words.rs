@@ -9,6 +9,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap, VecDeque};
 
 use crate::format::terms::Terms;
+use crate::format::tree::Place;
 use crate::query::best::Best;
 use crate::query::budget::{Budget, LOOKUP};
 use crate::query::postings::MergedPostings;
@@ -58,9 +59,12 @@ impl<'a> FuzzyWords<'a> {
 
         let cheapest = others.iter().filter_map(|runs| runs.iter().map(|run| run.cost).min());
         let least_of_others: u32 = cheapest.sum();
-        let mut groups = BTreeMap::<_, Vec<_>>::new();
+        let mut groups = BTreeMap::<_, Vec<Place>>::new();
         for run in rarest {
-            groups.entry(ranking_cost(run.cost + least_of_others)).or_default().push(run.place);
+            let places = groups.entry(ranking_cost(run.cost + least_of_others)).or_default();
+            // A run can repeat the word before it, but the places of a search must not overlap.
+            places.pop_if(|last| run.place.ranks.covers(last.ranks));
+            places.push(run.place);
         }
 
         let merge = |places| MergedPostings::new(Best::below_all(terms.words, places, Vec::new()));

@@ -210,6 +210,19 @@ fn a_query_word_matches_as_a_prefix_even_if_it_is_a_whole_word_in_another_row() 
 }
 
 #[test]
+fn all_rows_are_found_even_if_every_word_begins_with_the_query() {
+    assert_eq!(top_ten(&[(1, "@sam", 9), (2, "@samantha", 1)])("sam"), [1, 2]);
+}
+
+#[test]
+fn a_whole_last_word_comes_first_only_if_a_space_follows_it() {
+    let suggest = top_ten(&[(1, "North Yorkshire", 9), (2, "New York", 1)]);
+
+    assert_eq!(suggest("york"), [1, 2]);
+    assert_eq!(suggest("york "), [2, 1]);
+}
+
+#[test]
 fn closer_matches_rank_first_regardless_of_weight() {
     let names = [
         "new york",
