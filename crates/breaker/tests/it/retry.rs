@@ -122,3 +122,30 @@ async fn a_call_refused_twice_waits_for_retry_after_even_if_untried_servers_rema
     assert_eq!(policy.call_for(&SharedLimit, work).await, Ok(()));
     assert_eq!(times.into_inner(), [Duration::ZERO, Duration::ZERO, 1_100 * MS]);
 }
+
+#[cfg(target_os = "linux")]
+#[test]
+fn a_blocking_retry_starts_no_thread() {
+    use std::{env, fs, process::Command};
+
+    // Other tests start threads, so repeat this one in a process of its own.
+    if env::var_os("VOUSSOIR_TEST_IS_ALONE").is_none() {
+        let output = Command::new(env::current_exe().unwrap())
+            .arg("a_blocking_retry_starts_no_thread")
+            .env("VOUSSOIR_TEST_IS_ALONE", "1")
+            .output()
+            .unwrap();
+        let report = String::from_utf8_lossy(&output.stdout);
+        assert!(report.contains("ok. 1 passed"), "{report}");
+        return;
+    }
+
+    let threads = || fs::read_dir("/proc/self/task").unwrap().count();
+    let before = threads();
+
+    let policy = Policy::builder().timeout(30 * SECOND).retry(Retry::new(MS)).idempotent();
+    let mut results = [Err(()), Ok(())].into_iter();
+    policy.build().unwrap().call(|_| results.next().unwrap()).unwrap();
+
+    assert_eq!(threads(), before);
+}
