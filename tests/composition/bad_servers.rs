@@ -8,6 +8,7 @@ use axum::body::{Body, to_bytes};
 use axum::http::{Request, Response};
 use futures_util::future::join_all;
 use futures_util::{StreamExt, stream};
+use test_support::size;
 use tokio::time::{sleep, timeout};
 use tower::Layer;
 use voussoir::balance::Algorithm;
@@ -18,7 +19,7 @@ use crate::network::Condition::{
     self, BreaksBodies, Dead, Fails, FailsInTrailers, Hangs, Refuses, Slow, Well,
 };
 use crate::network::{Network, Server, get, server, trickle};
-use crate::service::{MS, SECOND, rounds};
+use crate::service::{MS, SECOND};
 use crate::traffic::{Phase, get_root, grpc};
 
 fn percent_over(limit: Duration, times: &[Duration]) -> f64 {
@@ -29,7 +30,7 @@ fn percent_over(limit: Duration, times: &[Duration]) -> f64 {
 /// whether the client hedges.
 fn setups() -> impl Iterator<Item = (usize, usize, bool)> {
     let all = [(2, 5, false), (1, 3, true), (1, 3, false), (2, 5, true)];
-    all.into_iter().take(rounds(2, 4) as usize)
+    all.into_iter().take(size(2, 4))
 }
 
 /// Puts one of three servers, or two of five, into `condition`, waits 2 s, and then measures for a

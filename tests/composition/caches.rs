@@ -14,6 +14,7 @@ mod workload;
 use std::env;
 use std::ops::Range;
 
+use test_support::size;
 use voussoir_sim::{Call, Check, Cluster, Property};
 
 use self::workload::Workload;
@@ -23,7 +24,7 @@ fn seeds() -> Range<u64> {
     let Ok(range) = env::var("VOUSSOIR_SEEDS") else {
         // The default range `90..120` includes seed 104, which fails if `CacheLayer` does not merge
         // concurrent requests for the same key.
-        return if env::var_os("VOUSSOIR_LONG").is_some() { 0..300 } else { 90..120 };
+        return size(90..120, 0..300);
     };
     let (start, end) = range.split_once("..").expect("a range such as 300..600");
     start.parse().unwrap()..end.parse().unwrap()

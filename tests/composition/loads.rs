@@ -8,15 +8,16 @@ use std::thread;
 use futures_util::StreamExt;
 use futures_util::future::join_all;
 use futures_util::stream::{self, FuturesUnordered};
+use test_support::size;
 use tokio::time::{Instant, sleep, timeout};
 use voussoir::ratelimit::{RateLimiter, TokenBucket};
 
-use crate::service::{MS, SECOND, Service, drop_after, progresses, random, rounds};
+use crate::service::{MS, SECOND, Service, drop_after, progresses, random};
 
 #[tokio::test(start_paused = true)]
 async fn dropped_callers_leak_no_permit_and_do_not_block_later_calls() {
     let mut random = random();
-    for round in 0..rounds(30, 3_000) {
+    for round in 0..size(30, 3_000) {
         let service = Service::with_cache(|cache| cache.ttl(50 * MS));
         // In every other round, the backends fail half of the time.
         let fails = round % 2 == 1;

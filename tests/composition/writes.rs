@@ -4,10 +4,11 @@ use std::collections::HashMap;
 use std::sync::atomic::Ordering::SeqCst;
 use std::sync::{Arc, Mutex};
 
+use test_support::size;
 use tokio::time::{sleep, timeout};
 use voussoir::cache::write_behind::{BatchError, Store, Write, WriteBehind};
 
-use crate::service::{MS, Service, progresses, random, rounds};
+use crate::service::{MS, Service, progresses, random};
 
 /// An in-memory table. Each read or write first calls the simulated backends, and fails if that
 /// call fails.
@@ -47,7 +48,7 @@ impl Store<u32, u32> for Table {
 #[tokio::test(start_paused = true)]
 async fn write_behind_loses_no_write_during_a_backend_outage() {
     let mut random = random();
-    for _ in 0..rounds(30, 3_000) {
+    for _ in 0..size(30, 3_000) {
         let service = Service::new();
         let table = Table { service: service.clone(), rows: Arc::default() };
         let users = WriteBehind::builder().build(table.clone()).expect("valid");

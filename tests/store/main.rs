@@ -29,7 +29,7 @@ mod troubles;
 /// Returns the seeds for `count` histories, or for 20 times as many if `VOUSSOIR_LONG` is set. Each
 /// value of `VOUSSOIR_SEED` gives different histories.
 fn seeds(count: usize) -> impl ExactSizeIterator<Item = u64> {
-    let factor = if std::env::var_os("VOUSSOIR_LONG").is_some() { 20 } else { 1 };
+    let factor = test_support::size(1, 20);
     let mut random = fastrand::Rng::with_seed(test_support::seed());
     (0..factor * count).map(move |_| random.u64(..))
 }

@@ -1,11 +1,13 @@
 //! Helpers that the tests of several library crates share. This crate is not published.
 
 mod logs;
+mod sizes;
 
 use std::io::{Write, stderr};
 use std::thread;
 
 pub use logs::capture_logs;
+pub use sizes::{cases, is_long_run, size};
 
 /// Prints that the running test was skipped, and why.
 pub fn report_skipped_test(reason: &str) {

@@ -6,12 +6,13 @@ use std::ops::Range;
 use shuttle::rand::{RngCore, thread_rng};
 use shuttle::scheduler::{Schedule, Scheduler, Task, TaskId};
 use shuttle::{Config, FailurePersistence, Runner};
+use test_support::size;
 use voussoir_core::internal::Random;
 
 /// Calls `run` many times, each time with a different seed and a different interleaving of its
 /// threads.
 pub(crate) fn explore(run: impl Fn(u64) + Send + Sync + 'static) {
-    let runs = if env::var_os("VOUSSOIR_LONG").is_some() { 100_000 } else { 4_000 };
+    let runs = size(4_000, 100_000);
     // Map each value of `VOUSSOIR_SEED` to its own range of seeds, so that changing the variable
     // tries new interleavings.
     let first = seed() % (u64::MAX / runs) * runs;

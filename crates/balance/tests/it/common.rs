@@ -5,12 +5,6 @@ use voussoir_balance::{
 };
 use voussoir_core::ManualClock;
 
-/// Returns the number of iterations for a test, which is `short`, or 20 times as many if
-/// `VOUSSOIR_LONG` is set.
-pub(crate) fn scaled(short: u64) -> u64 {
-    if std::env::var_os("VOUSSOIR_LONG").is_some() { short * 20 } else { short }
-}
-
 /// Returns backends with the ids `0`, `1`, … and the given weights. Each backend's value is its
 /// index.
 pub(crate) fn weighted(weights: &[u32]) -> impl Iterator<Item = Backend<usize>> {

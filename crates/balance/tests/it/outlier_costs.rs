@@ -4,11 +4,12 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use test_support::cases;
 use voussoir_balance::{Algorithm, Backend, Balancer, Outcome};
 use voussoir_core::ManualClock;
 use voussoir_core::internal::Random;
 
-use crate::common::{available, builder, observed, scaled};
+use crate::common::{available, builder, observed};
 
 const MS: Duration = Duration::from_millis(1);
 const SECOND: Duration = Duration::from_secs(1);
@@ -52,7 +53,7 @@ fn traffic(
 
 fn for_each_algorithm_and_seed(mut test: impl FnMut(Algorithm, u64)) {
     for &algorithm in Algorithm::ALL {
-        for seed in 0..scaled(5) {
+        for seed in 0..cases(5, 100) {
             Random::seed_thread(seed);
             test(algorithm, seed);
         }

@@ -8,10 +8,11 @@ use std::sync::Once;
 
 use proptest::prelude::*;
 use proptest::sample::{select, subsequence};
+use test_support::cases;
 use voussoir_balance::{Algorithm, Balancer, NoBackend, Pick};
 use voussoir_core::ManualClock;
 
-use crate::common::{builder, check, eject, pick_at, scaled};
+use crate::common::{builder, check, eject, pick_at};
 
 const IDS: &[&str] = &["0", "1", "2", "3", "4", "5"];
 
@@ -79,7 +80,7 @@ fn index_of(pick: Result<Pick<usize>, NoBackend>) -> Option<usize> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(scaled(1_000) as u32))]
+    #![proptest_config(ProptestConfig::with_cases(cases(1_000, 20_000)))]
 
     #[test]
     fn pick_ordered_during_a_backend_change_returns_the_old_or_the_new_result(

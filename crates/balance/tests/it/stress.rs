@@ -6,12 +6,13 @@ use std::sync::{Arc, Barrier};
 use std::thread;
 use std::time::Duration;
 
+use test_support::size;
 use voussoir_balance::{
     Algorithm, Backend, Balancer, BalancerEvent, EjectionOptions, Health, Outcome,
 };
 use voussoir_core::ManualClock;
 
-use crate::common::{builder, eject, scaled};
+use crate::common::{builder, eject};
 
 const THREADS: usize = 4;
 
@@ -64,7 +65,7 @@ fn every_call_is_counted_once_while_the_backends_change() {
         while_changing(
             || make_calls(&balancer),
             || {
-                for round in 0..scaled(300) as u32 {
+                for round in 0..size(300_u32, 6_000) {
                     clock.advance(Duration::from_millis(700));
                     balancer.insert(Backend::new("new", AtomicU64::new(0)));
                     let change = if round.is_multiple_of(2) {
@@ -104,7 +105,7 @@ fn picks_succeed_while_all_backends_are_being_replaced() {
                 );
             },
             || {
-                for round in 0..scaled(500) {
+                for round in 0..size(500, 10_000) {
                     balancer.insert(Backend::new((round + 1).to_string(), 0));
                     balancer.remove(&round.to_string()).expect("known id");
                 }
@@ -127,7 +128,7 @@ fn a_drained_idle_backend_gets_no_more_calls() {
                 assert!(pick.id() != "1" || !stopped.load(Ordering::SeqCst), "{algorithm}");
             },
             || {
-                for _ in 0..scaled(10) {
+                for _ in 0..size(10, 200) {
                     balancer.drain("1").expect("known id");
                     while !crate::common::is_idle(&balancer, "1") {
                         thread::yield_now();
@@ -160,7 +161,8 @@ fn each_change_of_a_backends_health_emits_exactly_one_event() {
             let outcome = if thread % 2 == 0 { Outcome::Success } else { Outcome::Failure };
             let balancer = &balancer;
             scope.spawn(move || {
-                (0..scaled(5_000)).for_each(|_| balancer.report("0", outcome).expect("known id"));
+                (0..size(5_000, 100_000))
+                    .for_each(|_| balancer.report("0", outcome).expect("known id"));
             });
         }
     });
@@ -177,7 +179,7 @@ fn only_one_thread_probes_an_ejected_backend_each_time_a_probe_is_due() {
     let balancer = builder(Algorithm::RoundRobin, 2).clock(&clock).build().expect("valid");
     eject(&balancer, "0");
 
-    let rounds = scaled(200);
+    let rounds = size(200, 4_000);
     let barrier = Barrier::new(THREADS);
     thread::scope(|scope| {
         for _ in 0..THREADS {
@@ -232,7 +234,7 @@ fn concurrent_ejections_stay_consistent_and_end_when_the_backends_recover() {
         thread::scope(|scope| {
             for _ in 0..THREADS {
                 scope.spawn(|| {
-                    for _ in 0..scaled(20_000) {
+                    for _ in 0..size(20_000, 400_000) {
                         let number = calls.fetch_add(1, Ordering::Relaxed);
                         if number.is_multiple_of(101) {
                             let id = (number % BACKENDS as u64).to_string();

@@ -8,9 +8,10 @@ use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
 
 use proptest::prelude::*;
+use test_support::cases;
 use voussoir_breaker::{Bulkhead, BulkheadError, BulkheadPermit, ManualClock};
 
-use crate::common::{MS, SECOND, sized};
+use crate::common::{MS, SECOND};
 
 #[derive(Clone, Copy, Debug)]
 struct Options {
@@ -253,7 +254,7 @@ impl World {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(sized(300, 10_000) as u32))]
+    #![proptest_config(ProptestConfig::with_cases(cases(300, 10_000)))]
 
     #[test]
     fn no_permit_is_granted_twice_lost_or_left_idle(

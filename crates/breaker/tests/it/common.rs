@@ -61,8 +61,3 @@ impl Events {
         std::mem::take(&mut self.0.lock().expect("no panic"))
     }
 }
-
-/// Returns `long` if `VOUSSOIR_LONG=1` is set, and `short` otherwise.
-pub(crate) fn sized(short: usize, long: usize) -> usize {
-    if std::env::var_os("VOUSSOIR_LONG").is_some_and(|value| value == "1") { long } else { short }
-}

@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use futures_util::stream::{FuturesUnordered, StreamExt, iter};
+use test_support::size;
 use tokio::time::{Instant, sleep, timeout};
 use voussoir_breaker::{
     BreakerEvent, Bulkhead, BulkheadPermit, CircuitBreaker, Clock, Hedge, Policy, PolicyBuilder,
@@ -16,7 +17,7 @@ use voussoir_breaker::{
 };
 use voussoir_core::internal::Random;
 
-use crate::common::{Events, MS, sized};
+use crate::common::{Events, MS};
 
 fn pool(limit: u32) -> Bulkhead {
     Bulkhead::builder(limit).queue(1_000, Duration::MAX).build()
@@ -216,11 +217,11 @@ async fn drop_calls(options: PolicyBuilder, max_millis: u32) {
         .expect("valid");
     let running = Arc::new(AtomicU32::new(0));
 
-    let calls = (0..sized(300, 20_000)).map(|seed| {
+    let calls = (0..size(300, 20_000)).map(|seed| {
         let policy = policy.clone();
         let running = Arc::clone(&running);
         tokio::spawn(async move {
-            let mut random = Random::seeded(seed as u64);
+            let mut random = Random::seeded(seed);
             let patience = MS * random.below(max_millis);
             let length = MS * random.below(12);
             let call = policy.call_async(|_| async {
@@ -262,7 +263,7 @@ fn threads_and_tasks_share_a_bulkhead() {
         .build()
         .expect("a runtime");
     let pool = pool(2);
-    let rounds = sized(200, 20_000);
+    let rounds = size(200, 20_000);
 
     std::thread::scope(|scope| {
         for _ in 0..3 {

@@ -6,13 +6,14 @@ use std::time::Duration;
 use std::{io, iter};
 
 use proptest::prelude::*;
+use test_support::cases;
 use tokio::time::sleep;
 use voussoir_breaker::{
     Attempt, AttemptError, Bulkhead, CallError, CircuitBreaker, Deadline, ErrorClass, Hedge,
     ManualClock, Policy, Retry,
 };
 
-use crate::common::{MS, SECOND, sized};
+use crate::common::{MS, SECOND};
 
 #[derive(Debug, thiserror::Error)]
 #[error("query failed")]
@@ -155,7 +156,7 @@ async fn cause_of_failure(policy: &Policy, latency: Duration) -> AttemptError<&'
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(sized(200, 10_000) as u32))]
+    #![proptest_config(ProptestConfig::with_cases(cases(200, 10_000)))]
 
     #[test]
     fn the_total_timeout_does_not_hide_the_error_of_attempts_that_keep_failing(

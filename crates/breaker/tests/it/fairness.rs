@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use test_support::{cases, size};
 use tokio::runtime::Builder;
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
@@ -11,7 +12,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 use voussoir_breaker::{Bulkhead, BulkheadBuilder};
 use voussoir_core::internal::Random;
 
-use crate::common::{MS, SECOND, sized};
+use crate::common::{MS, SECOND};
 
 /// A service with a pool of workers behind a bulkhead. The first group of clients behaves well.
 #[derive(Clone, Debug)]
@@ -149,7 +150,7 @@ async fn call(
 /// Returns a scenario with 8 workers, whose usual calls take 10 ms.
 fn database(seconds: u32, groups: &[Group]) -> Scene {
     let bulkhead = Bulkhead::builder(16).queue(500, 500 * MS);
-    Scene { bulkhead, workers: 8, seconds: seconds * sized(1, 10) as u32, groups: groups.to_vec() }
+    Scene { bulkhead, workers: 8, seconds: seconds * size(1, 10), groups: groups.to_vec() }
 }
 
 /// Returns well-behaved clients that together keep the fraction `load` of the database's 8 workers
@@ -255,7 +256,7 @@ fn draw_scene(seed: u64) -> Scene {
 
 #[test]
 fn random_attackers_barely_harm_clients_that_stay_within_their_share() {
-    for seed in 0..sized(12, 300) as u64 {
+    for seed in 0..cases(12, 300) {
         let scene = draw_scene(seed);
         let answers = scene.play(seed);
         assert!(answers.share >= 0.97, "seed {seed}: {answers:?} in {scene:?}");

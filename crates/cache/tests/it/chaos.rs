@@ -17,12 +17,13 @@ use std::thread;
 use futures_util::FutureExt;
 use futures_util::future::select;
 use parking_lot::Mutex;
+use test_support::size;
 use tokio::runtime;
 use tokio::task::JoinSet;
 use voussoir_cache::{Cache, CacheEvent, Eviction, ManualClock, Update, WeakCache};
 use voussoir_core::internal::Random;
 
-use crate::support::{POLICIES, Polled, SEC, YieldTimes, is_long, run, run_all};
+use crate::support::{POLICIES, Polled, SEC, YieldTimes, run, run_all};
 
 /// A kind of user code that can panic.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -231,7 +232,7 @@ impl Scene {
         runtime.block_on(async {
             let mut random = Random::seeded(seed);
             let mut tasks = JoinSet::new();
-            for _ in 0..if is_long() { 4000 } else { 1000 } {
+            for _ in 0..size(1000, 4000) {
                 _ = catch_unwind(AssertUnwindSafe(|| self.act(&mut random, &mut tasks)));
                 YieldTimes(pick(&mut random, &[0, 0, 1])).await;
             }
@@ -421,7 +422,7 @@ fn play(faults: &'static [Code], seed: u64) {
 
 #[test]
 fn the_total_weight_stays_exact_and_the_cache_stays_usable_when_user_code_panics() {
-    let scenes = if is_long() { 240 } else { 18 };
+    let scenes = size(18, 240);
     let seeds = test_support::seed()..;
 
     for (seed, faults) in seeds.zip(FAULTS.into_iter().cycle()).take(scenes) {

@@ -9,11 +9,10 @@ use std::time::Duration;
 use futures_util::future::join;
 use futures_util::stream::{self, FuturesUnordered};
 use futures_util::{FutureExt, StreamExt};
+use test_support::size;
 use tokio::time::{Instant, sleep, timeout};
 use voussoir_cache::Cache;
 use voussoir_core::internal::Random;
-
-use crate::support::is_long;
 
 const MS: fn(u64) -> Duration = Duration::from_millis;
 /// A timeout that only a deadlock can reach, since the tests run in paused time.
@@ -92,7 +91,7 @@ fn a_blocking_call_does_not_deadlock_with_an_async_load() {
 /// unpolled for a while.
 #[tokio::test(start_paused = true)]
 async fn dropped_or_rarely_polled_loads_do_not_block_other_callers() {
-    let rounds = if is_long() { 5000 } else { 300 };
+    let rounds = size(300, 5000);
     let seed = test_support::seed();
     println!("seed {seed}");
     let mut random = Random::seeded(seed);

@@ -6,10 +6,11 @@ use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 use std::thread;
 
 use futures_util::poll;
+use test_support::cases;
 use voussoir_cache::{Cache, ManualClock};
 use voussoir_core::internal::Random;
 
-use crate::support::{SEC, YieldTimes, is_long};
+use crate::support::{SEC, YieldTimes};
 
 /// A cache in front of a database with three keys, whose values are version numbers.
 struct Model {
@@ -24,7 +25,7 @@ struct Model {
 async fn work(model: Arc<Model>, seed: u64, may_block: bool) {
     let Model { cache, clock, database, oldest } = &*model;
     let mut random = Random::seeded(seed);
-    for _ in 0..if is_long() { 1_000_000 } else { 5000 } {
+    for _ in 0..cases(5000, 1_000_000) {
         let key = random.below(3) as usize;
         let polls = random.below(4) as usize;
         let fails = random.below(8) == 0;

@@ -13,11 +13,6 @@ pub(crate) const SEC: Duration = Duration::from_secs(1);
 
 pub(crate) const POLICIES: [Eviction; 6] = [S3Fifo, TinyLfu, Lru, Lfu, Fifo, Random];
 
-/// Returns whether `VOUSSOIR_LONG` is set, which makes the tests run at full size.
-pub(crate) fn is_long() -> bool {
-    std::env::var_os("VOUSSOIR_LONG").is_some()
-}
-
 /// Returns an observer that reports only removed entries.
 pub(crate) fn removals<K: 'static, V: 'static>(
     report: impl Fn(&K, &V, RemovalCause) + Send + Sync + 'static,

@@ -1,11 +1,12 @@
 //! Compares Maglev and rendezvous hashing with naive implementations of their definitions.
 
 use proptest::prelude::*;
+use test_support::cases;
 use voussoir_core::internal::Random;
 use voussoir_hashring::{Maglev, Node, Rendezvous};
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::common::{nodes, size};
+use crate::common::nodes;
 
 /// Builds the lookup table as in the Maglev paper, with an explicit permutation of all slots for
 /// each node. To honor weights, each round adds a node's weight to its credit, and claiming a slot
@@ -53,7 +54,7 @@ fn rendezvous_cost(node: &Node, hash: u64) -> f64 {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(size(200, 2000)))]
+    #![proptest_config(ProptestConfig::with_cases(cases(200, 2000)))]
 
     #[test]
     fn maglev_fills_the_table_as_in_the_paper(

@@ -1,15 +1,14 @@
 //! Compares the ring with a simple model that does a linear search of its sorted points.
 
 use proptest::prelude::*;
+use test_support::cases;
 use voussoir_core::internal::Random;
 use voussoir_hashring::Node;
 
-use crate::common::{
-    NaiveRing, Placement, ids, named, nodes, points, probes, ring, shuffled, size,
-};
+use crate::common::{NaiveRing, Placement, ids, named, nodes, points, probes, ring, shuffled};
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(size(400, 4000)))]
+    #![proptest_config(ProptestConfig::with_cases(cases(400, 4000)))]
 
     #[test]
     fn owners_and_replicas_agree_with_the_model(

@@ -4,6 +4,7 @@
 use std::collections::HashMap;
 
 use proptest::prelude::*;
+use test_support::cases;
 use voussoir_idgen::{Base62, CodeError, SnowflakeId};
 
 const ALPHABET: &str = "0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz";
@@ -105,7 +106,7 @@ fn errors_say_what_was_given_and_what_was_expected() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(300))]
+    #![proptest_config(ProptestConfig::with_cases(cases(300, 300)))]
 
     #[test]
     fn encoding_matches_a_naive_encoder_and_round_trips(number in numbers()) {

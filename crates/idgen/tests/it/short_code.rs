@@ -4,6 +4,7 @@
 use std::collections::HashSet;
 
 use proptest::prelude::*;
+use test_support::size;
 use voussoir_idgen::{CodeError, ShortCode};
 
 #[test]
@@ -26,7 +27,7 @@ fn different_numbers_get_different_short_codes() {
 /// other number twice would prove that two numbers share a code.
 #[test]
 fn repeatedly_encoding_seven_character_codes_finds_no_collision() {
-    let steps = if std::env::var_os("VOUSSOIR_LONG").is_some() { 10_000_000 } else { 100_000 };
+    let steps = size(100_000, 10_000_000);
     let codes = ShortCode::new(7, 0xC0FF_EE07).unwrap();
     let mut digits = [0_u64; 128];
     for (digit, letter) in ('0'..='9').chain('A'..='Z').chain('a'..='z').enumerate() {

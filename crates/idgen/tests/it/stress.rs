@@ -6,6 +6,7 @@ use std::sync::{Barrier, Mutex};
 use std::thread;
 use std::time::Duration;
 
+use test_support::{cases, size};
 use voussoir_core::ManualClock;
 use voussoir_core::internal::Random;
 use voussoir_idgen::{Clock, ClockStrategy, Layout, Nanos, NextError, Snowflake, SnowflakeId};
@@ -13,7 +14,7 @@ use voussoir_idgen::{Clock, ClockStrategy, Layout, Nanos, NextError, Snowflake, 
 const THREADS: usize = 8;
 
 fn ids_per_thread() -> usize {
-    let all = if std::env::var_os("VOUSSOIR_LONG").is_some() { 10_000_000 } else { 200_000 };
+    let all = size(200_000, 10_000_000);
     all / THREADS
 }
 
@@ -169,7 +170,7 @@ fn clock_that_only_advances_is_never_reported_as_set_back() {
 fn no_thread_gets_an_id_past_the_high_water_mark_that_close_returns() {
     let wide = Layout::new(41, 2, 20).unwrap();
     for layout in [Layout::TWITTER, wide] {
-        for _ in 0..20 {
+        for _ in 0..cases(20, 20) {
             let ids = Snowflake::builder(layout).worker(1).build().unwrap();
             let mark = Mutex::new(Nanos::MAX);
             // Make one id up front, because on a busy machine, the generator can be closed before

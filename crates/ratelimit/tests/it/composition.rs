@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use futures_util::stream::FuturesUnordered;
 use futures_util::{StreamExt, stream};
+use test_support::cases;
 use tokio::time::{self, Instant};
 use voussoir_core::internal::Random;
 use voussoir_ratelimit::{Limit, RateLimiter, TokenBucket};
@@ -175,7 +176,7 @@ async fn futures_that_are_polled_late_do_not_cause_a_burst() {
 /// not be left waiting forever.
 #[tokio::test(start_paused = true)]
 async fn futures_dropped_at_random_lose_no_tokens() {
-    for seed in 0..crate::size(20, 2_000) {
+    for seed in 0..cases(20, 2_000) {
         let mut random = Random::seeded(seed);
         let bucket = TokenBucket::per_second(10).burst(1);
         let limiter = RateLimiter::builder(bucket).build();

@@ -4,11 +4,12 @@ use std::collections::HashSet;
 use std::time::Duration;
 
 use proptest::prelude::*;
+use test_support::{cases, size};
 use voussoir_core::{ManualClock, Nanos};
 use voussoir_ratelimit::{Key, Limit, RateLimiter, TokenBucket};
 
 use crate::custom_model::{CustomModel, Workload};
-use crate::{manual, retry_after, size};
+use crate::{manual, retry_after};
 
 /// Templates for token bucket and window limits. The function `ada` replaces `N` with the number of
 /// tokens per hour or per day.
@@ -153,7 +154,7 @@ fn a_flood_of_keys_does_not_reset_exhausted_keys_or_exceed_max_keys() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(size(300, 30_000)))]
+    #![proptest_config(ProptestConfig::with_cases(cases(300, 30_000)))]
 
     #[test]
     fn switching_limits_while_no_time_passes_grants_no_extra_tokens(

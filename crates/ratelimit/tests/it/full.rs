@@ -5,11 +5,12 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::thread;
 use std::time::Duration;
 
+use test_support::cases;
 use voussoir_core::internal::Random;
 use voussoir_ratelimit::observe::LimiterEvent;
 use voussoir_ratelimit::{Key, ManualClock, RateLimiter, RateLimiterBuilder, TokenBucket};
 
-use crate::{plan, size};
+use crate::plan;
 
 const THREADS: usize = 3;
 const DAY: Duration = Duration::from_secs(86_400);
@@ -99,7 +100,7 @@ fn use_honestly(limiter: &RateLimiter, key: &Key<'_, u64>, random: &mut Random) 
 fn the_limiter_respects_max_keys_and_denies_no_key_because_of_other_keys() {
     const BOUNDS: [usize; 6] = [1, 2, 7, 100, 520, 1_100];
 
-    for seed in 0..size(10, 300) {
+    for seed in 0..cases(10, 300) {
         println!("seed {seed}");
         let random = &mut Random::seeded(seed);
         // Vary the initial `max_keys`, because it determines the number of shards.
@@ -132,7 +133,7 @@ fn the_limiter_respects_max_keys_and_denies_no_key_because_of_other_keys() {
 
 #[test]
 fn a_limiter_that_is_at_most_half_full_forgets_only_idle_keys() {
-    for seed in 0..size(10, 300) {
+    for seed in 0..cases(10, 300) {
         println!("seed {seed}");
         let random = &mut Random::seeded(seed);
         let mut max_keys = pick(&[2, 9, 300, 1_100], random);
@@ -163,7 +164,7 @@ fn a_limiter_that_is_at_most_half_full_forgets_only_idle_keys() {
 
 #[test]
 fn each_key_is_either_stored_or_reported_as_forgotten() {
-    for seed in 0..size(10, 300) {
+    for seed in 0..cases(10, 300) {
         println!("seed {seed}");
         let random = &mut Random::seeded(seed);
         let max_keys = pick(&[1, 9, 300, 1_100], random);

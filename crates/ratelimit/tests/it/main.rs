@@ -43,8 +43,3 @@ fn manual(limits: &str) -> (RateLimiter, ManualClock) {
 fn retry_after(decision: Decision) -> Option<Duration> {
     decision.into_result().err()?.retry_after()
 }
-
-/// Returns `long` if the environment variable `VOUSSOIR_LONG` is set, and `short` otherwise.
-fn size<T>(short: T, long: T) -> T {
-    if std::env::var_os("VOUSSOIR_LONG").is_some() { long } else { short }
-}

@@ -9,6 +9,7 @@ mod model;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use test_support::size;
 use voussoir_core::internal::Random;
 use voussoir_core::{ManualClock, Nanos};
 use voussoir_ratelimit::{Key, Limit, RateLimit, RateLimiter};
@@ -18,10 +19,6 @@ use crate::oracle::{connect_with_clock, is_same};
 use crate::server::Server;
 use crate::{connect, options, plan};
 
-fn is_long() -> bool {
-    std::env::var_os("VOUSSOIR_LONG").is_some()
-}
-
 #[tokio::test]
 async fn many_keys_with_10_000_custom_limits_agree_with_the_reference_model() {
     let Some(server) = Server::start(&[]) else { return };
@@ -29,7 +26,7 @@ async fn many_keys_with_10_000_custom_limits_agree_with_the_reference_model() {
     clock.set(Nanos::from_secs(1_800_000_000));
     let redis = connect_with_clock(&server, &clock);
 
-    let keys = if is_long() { 100_000 } else { 2_000 };
+    let keys = size(2_000, 100_000);
     let mut workload = Workload::new(keys);
     let mut models = vec![CustomModel::default(); keys];
 
@@ -84,7 +81,7 @@ async fn random_calls_with_changing_limits_behave_as_in_the_in_memory_limiter() 
     clock.set(Nanos::from_secs(1_800_000_000));
     let redis = connect_with_clock(&server, &clock);
 
-    for seed in 0..if is_long() { 140 } else { 14 } {
+    for seed in 0..size(14, 140) {
         let mut random = Random::seeded(seed);
         let mut below = |end: u32| random.next_u64() as u32 % end;
         let pro = plan("pro", &FORMS[seed as usize % FORMS.len()].replace('N', "8"));

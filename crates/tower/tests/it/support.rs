@@ -19,8 +19,7 @@ use tower::{Layer, Service, ServiceExt, service_fn};
 /// To reproduce a failure, set `VOUSSOIR_SEED` to its seed, which then runs first.
 #[allow(dead_code, reason = "the searches need features")]
 pub(crate) fn seeds(count: usize) -> impl Iterator<Item = u64> {
-    let is_long = std::env::var_os("VOUSSOIR_LONG").is_some();
-    (test_support::seed()..).take(if is_long { 2_000 } else { count })
+    (test_support::seed()..).take(test_support::size(count, 2_000))
 }
 
 /// Returns one of the options at random.
@@ -105,7 +104,7 @@ pub(crate) fn run<F: Future>(test: F) -> F::Output {
 
 /// In the long run, lints and tests a directory of `examples` that is a workspace of its own.
 pub(crate) fn test_example_workspace(name: &str) {
-    if std::env::var_os("VOUSSOIR_LONG").is_none() {
+    if !test_support::is_long_run() {
         let reason = format!("examples/{name} needs VOUSSOIR_LONG=1");
         return test_support::report_skipped_test(&reason);
     }

@@ -8,12 +8,13 @@ use std::sync::LazyLock;
 use icu_properties::props::{ChangesWhenCasefolded, DefaultIgnorableCodePoint, GeneralCategory};
 use icu_properties::{CodePointMapData, CodePointSetData};
 use proptest::prelude::*;
+use test_support::{cases, is_long_run};
 use unicode_normalization::UnicodeNormalization;
 use unicode_normalization::char::is_combining_mark;
 use unicode_segmentation::UnicodeSegmentation;
 use voussoir_trie::{Fold, Index};
 
-use crate::brute::{cases, fold, fold_of, is_long, skip};
+use crate::brute::{fold, fold_of, skip};
 use crate::scripts::readers;
 
 /// The characters that folding changes (except Korean syllables), and all combining marks. With
@@ -122,7 +123,7 @@ fn the_normalization_and_segmentation_crates_use_the_same_unicode_version() {
 
 #[test]
 fn folding_is_idempotent_for_each_character() {
-    let characters = if is_long() { ('\0'..=char::MAX).collect() } else { CHARACTERS.clone() };
+    let characters = if is_long_run() { ('\0'..=char::MAX).collect() } else { CHARACTERS.clone() };
     // Test each option alone, all options but one, and all options together.
     let options = (0..6).flat_map(|option| [1 << option, 63 ^ (1 << option)]).chain([63]);
 
@@ -148,7 +149,7 @@ fn mixed_text() -> impl Strategy<Value = String> {
 }
 
 proptest! {
-    #![proptest_config(cases(3_000, 300_000))]
+    #![proptest_config(ProptestConfig::with_cases(cases(3_000, 300_000)))]
 
     #[test]
     fn folding_twice_changes_nothing(text in mixed_text(), fold in fold()) {

@@ -3,8 +3,8 @@
 
 use std::collections::BTreeMap;
 
-use crate::brute::cases;
 use proptest::prelude::*;
+use test_support::cases;
 use voussoir_trie::{Index, MAX_LEN, Suggester, SuggesterReader};
 
 type Map = BTreeMap<String, u64>;
@@ -56,7 +56,7 @@ fn runs() -> impl Strategy<Value = Vec<Run>> {
 }
 
 proptest! {
-    #![proptest_config(cases(60, 3_000))]
+    #![proptest_config(ProptestConfig::with_cases(cases(60, 3_000)))]
 
     #[test]
     fn each_reader_matches_a_btreemap_snapshot_taken_at_the_same_time(runs in runs(), long in any::<bool>()) {

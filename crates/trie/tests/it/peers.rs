@@ -10,9 +10,10 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::process::Command;
 
+use test_support::is_long_run;
 use voussoir_trie::Fold;
 
-use crate::brute::{is_long, skip};
+use crate::brute::skip;
 
 /// The programs in `tools`, with the libraries that they need.
 const PROGRAMS: [(&str, [&str; 3]); 2] = [
@@ -61,7 +62,7 @@ fn run_peers() -> Option<BTreeMap<String, Vec<(char, String)>>> {
 
 #[test]
 fn folding_has_at_most_the_documented_number_of_differences_from_lucene_and_icu() {
-    if !is_long() {
+    if !is_long_run() {
         let reason = "the comparison with Lucene and ICU needs VOUSSOIR_LONG=1";
         return test_support::report_skipped_test(reason);
     }

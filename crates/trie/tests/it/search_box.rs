@@ -9,6 +9,7 @@ use std::ops::Range;
 
 use fastrand::Rng;
 use serde_json::Value;
+use test_support::cases;
 use voussoir_trie::{Duplicates, Fold, Fuzzy, Index, MAX_LEN, SearchBox, words};
 
 use crate::brute;
@@ -517,7 +518,7 @@ fn all_hits_and_their_order_match_a_naive_model() {
     let seed = test_support::seed();
     let mut random = Rng::with_seed(seed);
 
-    for _ in 0..if brute::is_long() { 300 } else { 20 } {
+    for _ in 0..cases(20, 300) {
         // Ids and names can repeat, but the weights are unique, so there is only one correct order.
         let count = random.u64(..150);
         let row = |weight| (random.u64(..100), random_text(&mut random, 16), weight);

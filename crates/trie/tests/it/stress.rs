@@ -5,11 +5,8 @@ use std::sync::Barrier;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
+use test_support::size;
 use voussoir_trie::{Index, Suggester};
-
-fn rounds(few: u64, many: u64) -> u64 {
-    if std::env::var_os("VOUSSOIR_LONG").is_some_and(|value| value == "1") { many } else { few }
-}
 
 /// Returns an index of 500 strings that all have the given weight.
 fn version(weight: u64) -> Index {
@@ -37,7 +34,7 @@ fn readers_never_see_a_mixture_of_two_indexes() {
             });
         }
 
-        for round in 1..=rounds(200, 5_000) {
+        for round in 1..=size(200, 5_000) {
             suggest.swap(version(round), suggest.checkpoint()).unwrap();
         }
         done.store(true, Ordering::Relaxed);
@@ -47,7 +44,7 @@ fn readers_never_see_a_mixture_of_two_indexes() {
 #[test]
 fn no_change_is_lost_while_compacted_indexes_are_swapped_in() {
     let suggest = Suggester::new(version(1));
-    let writing = rounds(2_000, 50_000);
+    let writing = size(2_000, 50_000);
     let done = AtomicBool::new(false);
     let begin = Barrier::new(3);
 
@@ -105,7 +102,7 @@ fn no_change_is_lost_while_compacted_indexes_are_swapped_in() {
 #[test]
 fn concurrent_increase_and_update_calls_do_not_lose_any_weight_change() {
     let suggest = Suggester::new(version(0));
-    let each = rounds(2_000, 50_000);
+    let each = size(2_000, 50_000);
 
     thread::scope(|scope| {
         for _ in 0..4 {

@@ -19,6 +19,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use test_support::size;
 use tokio::runtime::Runtime;
 use tokio::time::timeout;
 
@@ -28,7 +29,7 @@ use crate::visitor::Visitor;
 
 #[test]
 fn the_shop_is_safe_and_transparent_in_random_histories() {
-    let count = if std::env::var_os("VOUSSOIR_LONG").is_some() { 500 } else { 80 };
+    let count = size(80, 500);
     let mut statuses = BTreeSet::new();
     for seed in (test_support::seed()..).take(count) {
         statuses.extend(check(shop::app, &History::generate(seed)));

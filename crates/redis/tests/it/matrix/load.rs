@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use std::{io, thread};
 
+use test_support::is_long_run;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpSocket, TcpStream};
 use tokio::runtime::{Builder, Runtime};
@@ -99,7 +100,7 @@ async fn a_burst_of_distinct_keys_does_not_trigger_the_redis_fallback() {
 }
 
 pub(super) fn server_of_long_run(options: &[String]) -> Option<Server> {
-    if !crate::is_long() {
+    if !is_long_run() {
         test_support::report_skipped_test("needs VOUSSOIR_LONG=1");
         return None;
     }

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use futures_util::{StreamExt, stream};
+use test_support::is_long_run;
 use tokio::time::{sleep, timeout};
 
 use self::backend::{Backend, Ledger};
@@ -79,7 +80,7 @@ async fn haproxy(backends: &[Backend], client: Client) -> Option<Proxy> {
 
 /// Returns each client with each proxy, or nothing outside the long run.
 fn scenes() -> Vec<(Program, Client)> {
-    if std::env::var_os("VOUSSOIR_LONG").is_none() {
+    if !is_long_run() {
         test_support::report_skipped_test("calls through real proxies need VOUSSOIR_LONG=1");
         return Vec::new();
     }

@@ -10,6 +10,7 @@ use axum::response::IntoResponse;
 use futures_util::future::join_all;
 use futures_util::{StreamExt, stream};
 use http::{Method, StatusCode};
+use test_support::size;
 use tokio::net::TcpListener;
 use tokio::time::Instant;
 use tower::{Layer, ServiceExt};
@@ -83,7 +84,7 @@ async fn a_thousand_posts_succeed_if_the_server_allows_half_of_the_clients_rate(
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_batch_succeeds_against_a_rate_limited_server_over_sockets_in_real_time() {
-    let calls = if std::env::var_os("VOUSSOIR_LONG").is_some() { 1_000 } else { 60 };
+    let calls = size(60, 1_000);
     let (server, refusals) = server(25);
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}/", listener.local_addr().unwrap());

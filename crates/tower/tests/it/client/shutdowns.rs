@@ -12,6 +12,7 @@ use hyper_util::client::legacy::Client;
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioExecutor;
 use reqwest_middleware::ClientWithMiddleware;
+use test_support::is_long_run;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 use tower::{Layer, ServiceExt};
@@ -90,18 +91,10 @@ async fn the_reqwest_service_adapter_prevents_reqwests_built_in_retries() {
     assert_eq!(requests.load(Relaxed), 1);
 }
 
-fn is_long_run() -> bool {
-    let is_long = std::env::var_os("VOUSSOIR_LONG").is_some();
-    if !is_long {
-        test_support::report_skipped_test("the race needs VOUSSOIR_LONG=1");
-    }
-    is_long
-}
-
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn no_post_runs_twice_during_http2_shutdowns_with_hyper() {
     if !is_long_run() {
-        return;
+        return test_support::report_skipped_test("the race needs VOUSSOIR_LONG=1");
     }
     let mut connector = HttpConnector::new();
     connector.set_nodelay(true);
@@ -123,7 +116,7 @@ async fn no_post_runs_twice_during_http2_shutdowns_with_hyper() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn no_post_runs_twice_during_http2_shutdowns_with_reqwests_own_retries_off() {
     if !is_long_run() {
-        return;
+        return test_support::report_skipped_test("the race needs VOUSSOIR_LONG=1");
     }
     let client = with_layer(reqwest().retry(reqwest::retry::never()));
 
