@@ -4,15 +4,17 @@
 use std::fmt::Write;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::net::SocketAddr;
+use std::sync::mpsc;
 
-use axum::Router;
 use axum::extract::{OriginalUri, Request};
-use axum::response::IntoResponse;
+use axum::response::{IntoResponse, Response};
+use axum::{Router, ServiceExt};
 use fastrand::Rng;
-use http::Method;
-use http::header::{CACHE_CONTROL, CONNECTION, VARY};
+use http::header::{AGE, CACHE_CONTROL, CONNECTION, DATE, VARY};
+use http::{HeaderMap, Method, StatusCode};
 use tokio::net::TcpListener;
 use tokio::task::JoinSet;
+use tower::util::MapResponse;
 use voussoir_tower::CacheLayer;
 
 use super::raw_request::{RawRequest, Version};
@@ -50,25 +52,55 @@ async fn echo(OriginalUri(original): OriginalUri, mut request: Request) -> impl 
     }
 
     // Keep the response small by truncating the text. The hash still changes if the truncated part
-    // does.
+    // does. It also goes into a header, because the response to a `HEAD` has no body.
     let mut hasher = DefaultHasher::new();
     seen.hash(&mut hasher);
-    let body = format!("{seen:.400} {:x}", hasher.finish());
-    ([(CACHE_CONTROL, "max-age=3600"), (VARY, "accept-language")], body)
+    let hash = format!("{:x}", hasher.finish());
+    let body = format!("{seen:.400} {hash}");
+    ([(CACHE_CONTROL, "max-age=3600"), (VARY, "accept-language")], [("x-hash", hash)], body)
+}
+
+type Head = (StatusCode, HeaderMap);
+
+struct Site {
+    address: SocketAddr,
+    /// The server reports the head of each response, because `RawRequest` cannot decode the
+    /// compressed headers of HTTP/2.
+    heads: mpsc::Receiver<Head>,
+}
+
+impl Site {
+    /// Returns the head and the body of the response. There is no head if the HTTP server rejects
+    /// the request itself.
+    async fn answer(&self, request: &RawRequest) -> (Option<Head>, String) {
+        let body = request.send(self.address).await;
+        (self.heads.try_recv().ok(), body)
+    }
 }
 
 /// Serves a site whose nested router shares `cache` with the other routes.
-async fn serve(cache: Option<&CacheLayer>, tasks: &mut JoinSet<()>) -> SocketAddr {
+async fn serve(cache: Option<&CacheLayer>, tasks: &mut JoinSet<()>) -> Site {
     let mut pages = Router::new().fallback(echo);
     if let Some(cache) = cache {
         pages = pages.layer(cache.clone());
     }
-    let app = pages.clone().nest_service("/api", pages);
+    let app: Router = pages.clone().nest_service("/api", pages);
+
+    let (report, heads) = mpsc::channel();
+    let app = MapResponse::new(app, move |response: Response| {
+        // Leave out the headers that a cache is meant to add.
+        let mut headers = response.headers().clone();
+        headers.remove(AGE);
+        headers.remove(DATE);
+        report.send((response.status(), headers)).unwrap();
+        response
+    });
+    let app = ServiceExt::<Request>::into_make_service(app);
 
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     tasks.spawn(async move { axum::serve(listener, app).await.unwrap() });
-    address
+    Site { address, heads }
 }
 
 fn add_header(request: &mut RawRequest, random: &mut Rng) {
@@ -122,13 +154,19 @@ async fn randomly_generated_attacker_requests_do_not_poison_the_response_cache()
         let visitor = visitor(&mut random);
         let mut requests: Vec<_> =
             (0..ATTACKERS).map(|_| attacker(&visitor, &mut random)).collect();
-        requests.extend([visitor.clone(), visitor]);
+        requests.extend([visitor.clone(), visitor.clone()]);
+
+        // Now that the visitor's page is stored, the cache can use it to answer a `HEAD`.
+        for mut request in [visitor.clone(), attacker(&visitor, &mut random)] {
+            request.method = "HEAD";
+            requests.push(request);
+        }
 
         for (index, request) in requests.iter().enumerate() {
-            let expected = request.send(without_cache).await;
-            let response = request.send(with_cache).await;
+            let expected = without_cache.answer(request).await;
+            let response = with_cache.answer(request).await;
             assert_eq!(response, expected, "seed {seed}: {:#?}", &requests[..=index]);
         }
-        assert!(cache.stats().hits > 0, "seed {seed}: the visitor's second request was no hit");
+        assert!(cache.stats().hits >= 2, "seed {seed}: a later request of the visitor was no hit");
     }
 }
