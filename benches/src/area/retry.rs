@@ -2,7 +2,7 @@
 //!
 //! Delays grow exponentially from 100 ms, with jitter, but retried calls do not actually sleep. A
 //! `Policy` has a timeout, so `backon` gets a deadline whenever it is compared with a `Policy`. A
-//! `Policy` also has a retry budget, which `backon` does not offer.
+//! `Policy` also has a retry budget, which `backon` does not offer, so some rows give it tower's.
 
 use core::fmt;
 use core::hint::black_box;
@@ -10,6 +10,7 @@ use core::time::Duration;
 use std::time::Instant;
 
 use backon::{BackoffBuilder as _, BlockingRetryable as _};
+use tower::retry::budget::{Budget as _, TpsBudget};
 use voussoir::breaker::{Backoff, Bulkhead, CircuitBreaker, Policy, Retry};
 
 use super::Area;
@@ -26,6 +27,8 @@ fn cases(_: &Inputs) -> Vec<Case> {
         delays().allocations().into(),
         attempts("first attempt succeeds", 1).allocations().into(),
         attempts("second attempt succeeds", 2).allocations().into(),
+        with_budget("first attempt succeeds, against a budget", 1).into(),
+        with_budget("second attempt succeeds, against a budget", 2).into(),
         plain("without a policy, first attempt succeeds", 1).into(),
         plain("without a policy, second attempt succeeds", 2).into(),
         policy().floor(Floor::Instant).allocations().into(),
@@ -85,21 +88,37 @@ fn backon() -> backon::ExponentialBuilder {
     backon::ExponentialBuilder::default().with_min_delay(BASE).with_jitter()
 }
 
-/// Measures retries with a deadline.
-fn attempts(name: &str, succeeds_at: u32) -> Timed {
+fn blocking_policy(succeeds_at: u32) -> Contestant {
     let policy = Policy::builder().timeout(TIMEOUT).retry(retry()).idempotent().build();
     let policy = policy.expect("the options are valid");
-    let ours = Contestant::each("voussoir", move |index| {
+    Contestant::each("voussoir", move |index| {
         let mut work = work(index, succeeds_at);
         policy.call(|_| work()).is_ok()
-    });
+    })
+}
 
+/// Measures retries with a deadline.
+fn attempts(name: &str, succeeds_at: u32) -> Timed {
     let backon = Contestant::each("backon with a deadline", move |index| {
         let deadline = Instant::now() + TIMEOUT;
         let call = work(index, succeeds_at).retry(backon()).when(|_| Instant::now() < deadline);
         call.sleep(|_| {}).call().is_ok()
     });
-    Timed::new(name, ours, vec![backon])
+    Timed::new(name, blocking_policy(succeeds_at), vec![backon])
+}
+
+/// Measures retries with a deadline and a retry budget on both sides.
+fn with_budget(name: &str, succeeds_at: u32) -> Timed {
+    // By default, only a fifth of the calls could be retried. Here, each success pays for two
+    // retries, so the budget never runs out.
+    let budget = TpsBudget::new(Duration::from_secs(10), 10, 2.0);
+    let backon = Contestant::each("backon with a deadline and a budget", move |index| {
+        let deadline = Instant::now() + TIMEOUT;
+        let may_retry = |_: &fmt::Error| Instant::now() < deadline && budget.withdraw();
+        let call = work(index, succeeds_at).retry(backon()).when(may_retry);
+        call.sleep(|_| {}).call().inspect(|_| budget.deposit()).is_ok()
+    });
+    Timed::new(name, blocking_policy(succeeds_at), vec![backon]).single()
 }
 
 /// Measures retries without a deadline or a budget.
