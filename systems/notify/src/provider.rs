@@ -24,6 +24,7 @@ mod simulation;
 mod smtp;
 mod webhook;
 
+use std::future::pending;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
@@ -33,6 +34,7 @@ use common::{Error, Shutdown};
 use parking_lot::Mutex;
 use prometheus_client::metrics::gauge::Gauge;
 use serde::Serialize;
+use tokio::sync::Notify;
 use tokio::time::Instant;
 use voussoir::breaker::{
     AttemptError, BreakerEvent, BreakerState, Bulkhead, BulkheadError, ErrorClass, Policy, observe,
@@ -69,6 +71,10 @@ pub(crate) struct Provider {
     pub(crate) concurrency: usize,
     transport: Transport,
     policy: Policy,
+    /// Whether a message can wait longer for the rate limit than for the bulkhead.
+    has_low_rate: bool,
+    /// Tells the ordinary messages that are waiting to make way for an urgent one.
+    make_way: Notify,
     blame: Arc<Blame>,
     metrics: Arc<ProviderMetrics>,
     /// The most recent error. Operators need it to see why calls fail, because a failover or an
@@ -132,6 +138,8 @@ impl Provider {
             concurrency: concurrency.into(),
             transport,
             policy,
+            has_low_rate: max_wait_for_token(rate_limit) > MAX_WAIT,
+            make_way: Notify::new(),
             blame,
             metrics,
             last_error: Mutex::default(),
@@ -144,17 +152,38 @@ impl Provider {
         to: &str,
         shutdown: &Shutdown,
     ) -> Result<(), NotSent> {
+        let has_started = AtomicBool::new(false);
         let call = Box::pin(async {
             // Start no new calls during a shutdown. They could be canceled midway, and the message
             // would then be sent again.
             if shutdown.draining.is_cancelled() {
                 return Err(NotSent::Busy(Duration::ZERO));
             }
+            has_started.store(true, Relaxed);
             self.call(delivery, to).await.map_err(NotSent::Call)
         });
 
-        let priority = if delivery.is_urgent() { URGENT } else { NORMAL };
-        self.with_policy(&delivery.recipient, priority, call).await
+        // A message keeps its bulkhead permit while it waits for a token. At a low rate, ordinary
+        // messages could hold all permits for so long that an urgent one never gets in line. So an
+        // urgent message ends their wait, and they find the provider busy.
+        if delivery.is_urgent() {
+            if self.has_low_rate {
+                self.make_way.notify_waiters();
+            }
+            return self.with_policy(&delivery.recipient, URGENT, call).await;
+        }
+
+        let displaced = async {
+            self.make_way.notified().await;
+            // Never cancel a running call, or its message could be sent twice.
+            if has_started.load(Relaxed) {
+                pending::<()>().await;
+            }
+        };
+        tokio::select! {
+            result = self.with_policy(&delivery.recipient, NORMAL, call) => result,
+            () = displaced => Err(NotSent::Busy(Duration::ZERO)),
+        }
     }
 
     /// Runs a call for a recipient if the policy admits it.

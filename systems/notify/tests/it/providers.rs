@@ -274,7 +274,7 @@ async fn a_backlog_of_mails_delays_neither_urgent_messages_nor_other_users() {
 #[tokio::test]
 async fn an_urgent_message_keeps_its_priority_at_a_low_rate_limit() {
     let receiver = Receiver::start(Behavior::Works).await;
-    let providers = receiver.provider("sms", "rate_limit = '4/min burst 1'");
+    let providers = receiver.provider("sms", "rate_limit = '4/min burst 1'\nconcurrency = 1");
     let system = System::start(&providers, &[]).await;
     system.send("sms", 3, 0..1).await;
     receiver.wait_for(1).await;
@@ -291,6 +291,22 @@ async fn an_urgent_message_keeps_its_priority_at_a_low_rate_limit() {
         ahead < texts.len()
     })
     .await;
+}
+
+#[tokio::test]
+async fn an_urgent_message_does_not_cancel_a_running_call() {
+    let receiver = Receiver::start(Behavior::Hangs).await;
+    let providers = receiver.provider("sms", "rate_limit = '10/min'");
+    let system = System::start_one(Data::new(), &providers, &[]).await;
+
+    system.send("sms", 3, 0..1).await;
+    eventually("the ordinary call runs", async || receiver.log().calls.len() == 1).await;
+    system.send("sms", 5, 1..2).await;
+    eventually("the urgent call runs", async || receiver.log().calls.len() >= 2).await;
+
+    // A canceled call would be repeated within two seconds.
+    tokio::time::sleep(Duration::from_secs(3)).await;
+    assert_eq!(receiver.log().calls.len(), 2);
 }
 
 #[test]
