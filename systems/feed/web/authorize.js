@@ -10,8 +10,11 @@ function showMessage(heading, details) {
 
 // Sends the app's OAuth parameters, which are in this page's query string, to an endpoint.
 async function sendOAuthRequest(method, path, onSuccess) {
-  const response = await fetch(path + location.search, { method });
-  const body = await response.json();
+  const response = await fetch(path + location.search, { method }).catch(() => null);
+  const body = await response?.json().catch(() => null);
+  $("failure").textContent = NO_ANSWER_MESSAGE;
+  $("failure").hidden = Boolean(body);
+  if (!body) return;
 
   $("allow").hidden = true;
   if (response.ok) onSuccess(body);

@@ -28,6 +28,11 @@ const link = await new Promise((resolve) =>
 const { browser, page } = await open(link);
 await signIn(page, "bob");
 await page.getByText("It can read, post, delete, like, and follow as bob").waitFor();
+
+// If the request fails, the page says so, and the user can try again.
+await page.route(/oauth\/authorize/, (route) => route.abort(), { times: 1 });
+await page.click("#allow");
+await page.getByText("The service does not answer.").waitFor();
 await pressImpatiently(page.locator("#allow"), "POST", /oauth\/authorize/);
 
 // Answer toot's two prompts: do not open a browser, and here is the authorization code.
