@@ -1,7 +1,6 @@
 // The demo page for notifications. It sends events for the signed-in user, and shows what arrives
 // on each channel, along with the user's preferences. Operators also see the providers and the dead
-// letters. This script uses `$`, `element`, `pause`, `keepFocus`, `withKey`, `ignoringRepeats`, and
-// `fetchJson` from the shared helpers, and `signedIn` from the sign-in script.
+// letters. This script uses the shared helpers, and `signedIn` from the sign-in script.
 
 const CHANNEL_NAMES = { push: "Push", sms: "SMS", mail: "Mail", app: "In-app" };
 const PREFERENCE_MODES = ["now", "digest", "off"];
@@ -32,9 +31,13 @@ const formatTime = (time) => new Date(time).toLocaleTimeString([], { timeStyle: 
 // Returns a random integer that is at least `min` and less than `end`.
 const randomInteger = (min, end) => min + Math.floor(Math.random() * (end - min));
 
+// Settings must reach the server in order, because each keystroke in a time field saves a new one.
+const putInOrder = createOrderedFetch();
+
 async function callApi(method, path, body) {
+  const send = method === "PUT" ? putInOrder : fetchJson;
   try {
-    return await fetchJson(path, { method, body: JSON.stringify(body) });
+    return await send(path, { method, body: JSON.stringify(body) });
   } catch (error) {
     // The session has ended, so reload the page to show the sign-in form.
     if (error.status === 401) location.reload();

@@ -90,9 +90,12 @@ const waitForSavedEnd = (time) =>
   page.waitForResponse((response) => response.request().postData()?.includes(`"to":"${time}"`));
 await Promise.all([waitForSavedEnd("07:00"), page.getByLabel("Quiet hours").check()]);
 await page.click("[name=to]", { position: { x: 12, y: 12 } });
-await Promise.all([waitForSavedEnd("01:00"), page.keyboard.type("01")]);
-await Promise.all([waitForSavedEnd("01:03"), page.keyboard.type("3")]);
-await Promise.all([waitForSavedEnd("01:30"), page.keyboard.type("0")]);
+// Each keystroke saves a time. The last one must win, even if the first request is slow.
+await page.route("**/quiet", async (route) => {
+  if (route.request().postDataJSON().to === "01:00") await page.waitForTimeout(500);
+  await route.continue();
+});
+await Promise.all([waitForSavedEnd("01:00"), waitForSavedEnd("01:30"), page.keyboard.type("0130")]);
 await page.reload();
 await waitForText("header", "live");
 assert.equal(await page.inputValue("[name=to]"), "01:30");

@@ -1,8 +1,8 @@
 // The state and the helpers that the page's files share.
 //
-// Defines `me`, `serverStatus`, `showError`, `requireSignIn`, `userAction`, `createOrderedFetch`,
-// `formatDuration`, `formatBitrate`, and `languageName`. Uses `signedIn` from `sign_in.html`, and
-// the helpers of `shared.js`.
+// Defines `me`, `serverStatus`, `showError`, `requireSignIn`, `userAction`, `formatDuration`,
+// `formatBitrate`, and `languageName`. Uses `signedIn` from `sign_in.html`, and the helpers of
+// `shared.js`.
 
 const ERROR_DISPLAY_MS = 8000;
 
@@ -41,16 +41,6 @@ function requireSignIn(handler) {
 
 // Wraps the handler of a button or a form that changes something in the user's name.
 const userAction = (handler) => ignoringRepeats(requireSignIn(handler));
-
-// Returns a function like `fetchJson` that sends one request at a time, so that an old response
-// never arrives after a newer one and overwrites it.
-function createOrderedFetch() {
-  let lastRequest;
-  return (path) => {
-    lastRequest = Promise.allSettled([lastRequest]).then(() => fetchJson(path));
-    return lastRequest;
-  };
-}
 
 // Returns a text such as `04:05`, or `1:04:05` from one hour on.
 function formatDuration(seconds) {
