@@ -157,7 +157,10 @@ function isInProgress({ id, state }) {
 }
 
 function showUnfinished() {
-  const rows = unfinishedVideos.map((video) => withKey(video.id, renderUnfinishedRow(video)));
+  // A retried video gets a new key. Otherwise, the focus would move from "Try again" to "Cancel",
+  // and a second Enter would delete the video.
+  const keyOf = (video) => `${video.id} ${video.can_retry}`;
+  const rows = unfinishedVideos.map((video) => withKey(keyOf(video), renderUnfinishedRow(video)));
 
   // Leave an unchanged list alone. If a button is replaced while the user holds the mouse button
   // down, the browser drops the click.
