@@ -225,7 +225,7 @@ function showProfile(user, relationship) {
   setProperties(profile, "#follow", {
     hidden: user.id === me.id,
     textContent: relationship.following ? "Unfollow" : "Follow",
-    onclick: () => toggleFollow(user, relationship),
+    onclick: ignoringRepeats(() => toggleFollow(user, relationship)),
   });
 }
 
