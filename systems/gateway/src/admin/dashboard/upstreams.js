@@ -3,9 +3,10 @@
 // expands their cluster.
 //
 // Defines: `MANY_UPSTREAMS`, `renderUpstreams`, `chooseFlowTargets`, and `drawUpstreamCharts`.
-// Uses: `$` and `cloneTemplate` from the shared helpers; `textElement`, `sum`, `isHealthy`,
-// `colorNameOf`, `formatCount`, `formatNumber`, `formatTime`, `fillDataFields`, and `callAdminApi`
-// from page.js; `palette`, `withOpacity`, `drawChart`, and `drawTimeline` from paint.js.
+// Uses: `$`, `cloneTemplate`, and `ignoringRepeats` from the shared helpers; `textElement`, `sum`,
+// `isHealthy`, `colorNameOf`, `formatCount`, `formatNumber`, `formatTime`, `fillDataFields`, and
+// `callAdminApi` from page.js; `palette`, `withOpacity`, `drawChart`, and `drawTimeline` from
+// paint.js.
 
 // With this many upstreams or more, the page groups them by cluster.
 const MANY_UPSTREAMS = 8;
@@ -41,9 +42,9 @@ function createUpstreamCard(id) {
 
   // A button's current text, such as "drain" or "undrain", is also the name of its command.
   for (const button of card.querySelectorAll("button")) {
-    button.onclick = () => {
-      callAdminApi("POST", `upstreams/${encodeURIComponent(id)}/${button.textContent}`);
-    };
+    button.onclick = ignoringRepeats(() =>
+      callAdminApi("POST", `upstreams/${encodeURIComponent(id)}/${button.textContent}`),
+    );
   }
   return card;
 }
