@@ -111,8 +111,8 @@ pub fn strings(count: usize) -> Arc<[String]> {
     numbers(count).iter().map(|number| format!("client:{number:016x}")).collect()
 }
 
-/// The SplitMix random generator, from Steele, Lea, and Flood, "Fast splittable pseudorandom number
-/// generators" (2014). It returns every `u64` once before it repeats.
+/// The `SplitMix` random generator, from Steele, Lea, and Flood, "Fast splittable pseudorandom
+/// number generators" (2014). It returns every `u64` once before it repeats.
 #[derive(Clone, Debug)]
 pub struct SplitMix(u64);
 
