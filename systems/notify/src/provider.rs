@@ -71,7 +71,8 @@ pub(crate) struct Provider {
     pub(crate) concurrency: usize,
     transport: Transport,
     policy: Policy,
-    /// Whether a message can wait longer for the rate limit than for the bulkhead.
+    /// Whether a message can wait longer for the rate limit than for the bulkhead, which is the
+    /// case below two messages per second.
     has_low_rate: bool,
     /// Tells the ordinary messages that are waiting to make way for an urgent one.
     make_way: Notify,
