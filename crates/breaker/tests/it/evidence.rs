@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use voussoir_breaker::Outcome::{Failure, Success};
+use voussoir_breaker::Outcome::{Abandoned, Failure, Success};
 use voussoir_breaker::{BreakerEvent, BreakerState, CircuitBreaker};
 
 use crate::common::{Events, MS, SECOND, build, trip};
@@ -17,7 +17,7 @@ fn reasons(events: &Events) -> Vec<String> {
 }
 
 #[test]
-fn events_and_stats_explain_why_canceled_calls_opened_the_breaker() {
+fn events_and_stats_explain_why_abandoned_calls_opened_the_breaker() {
     let events = Events::default();
     let (breaker, clock) = build(CircuitBreaker::builder().observer(events.observer()));
     for _ in 0..100 {
@@ -26,7 +26,7 @@ fn events_and_stats_explain_why_canceled_calls_opened_the_breaker() {
     }
     for _ in 0..20 {
         clock.advance(100 * MS);
-        drop(breaker.try_acquire());
+        breaker.try_acquire().unwrap().finish(Abandoned);
     }
     assert_eq!(reasons(&events), ["20 calls without a success in 1.9 s; usual gap 50 ms"]);
 
