@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use axum::body::Body;
 use bytes::Bytes;
+use futures_util::future::try_join_all;
 use futures_util::{StreamExt, stream};
 use http::{HeaderMap, Request, Response};
 use http_body::Frame;
@@ -95,6 +96,20 @@ async fn a_half_open_breaker_can_still_close_after_its_probe_is_dropped() {
         assert_eq!(breaker.state(), BreakerState::Closed, "dropped after {polls} polls");
     }
     assert!((1..19).contains(&completed), "{completed}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn joined_requests_close_a_breaker_that_has_one_probe() {
+    let (layer, breaker) = with_breaker(1);
+    let client = layer.layer(service_fn(answer));
+    breaker.try_acquire().unwrap().failure();
+    tokio::time::advance(Duration::from_secs(2 * 3600)).await;
+
+    for slots in [1, 2, 4, 8] {
+        let requests = (0..8).map(|_| client.clone().oneshot(Request::new(Body::empty())));
+        assert_eq!(try_join_all(requests).await.is_ok(), slots == 8);
+    }
+    assert_eq!(breaker.state(), BreakerState::Closed);
 }
 
 #[tokio::test]
