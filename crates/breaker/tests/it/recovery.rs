@@ -1,5 +1,6 @@
 //! Tests that the callers of a healthy service cannot keep its circuit breaker from closing.
 
+use std::collections::VecDeque;
 use std::future::pending;
 use std::time::Duration;
 
@@ -10,8 +11,8 @@ use proptest::sample::select;
 use test_support::cases;
 use tokio::time::{sleep, timeout};
 use voussoir_breaker::{
-    CircuitBreaker, CircuitBreakerBuilder, Deadline, ErrorClass, ManualClock, Outcome, Permit,
-    Policy,
+    BreakerState, CircuitBreaker, CircuitBreakerBuilder, Deadline, ErrorClass, ManualClock,
+    Outcome, Permit, Policy,
 };
 
 use crate::common::{MS, SECOND, build, take_all, trip_and_wait};
@@ -91,6 +92,37 @@ fn nested_calls_recover_only_if_a_rejection_is_no_failure() {
         });
         assert_eq!(recovers, class == ErrorClass::Permanent);
     }
+}
+
+/// Ten times per second, one client's call fails immediately, and another client starts a call that
+/// succeeds after 2 s.
+#[test]
+fn quick_failures_do_not_keep_slow_probes_from_closing() {
+    let (breaker, clock) = build(CircuitBreaker::builder());
+    trip_and_wait(&breaker, &clock);
+    let mut running = VecDeque::new();
+
+    for step in 0..600 {
+        clock.advance(100 * MS);
+        _ = breaker.try_acquire().map(Permit::failure);
+        running.push_back(breaker.try_acquire());
+        if running.len() > 20 {
+            _ = running.pop_front().unwrap().map(Permit::success);
+        }
+        assert!(step < 100 || breaker.state() == BreakerState::Closed, "step {step}");
+    }
+}
+
+#[test]
+fn a_late_probe_does_not_close_an_isolated_breaker() {
+    let (breaker, clock) = build(CircuitBreaker::builder().consecutive_failures(1));
+    trip_and_wait(&breaker, &clock);
+    trip_and_wait(&breaker, &clock);
+    let probe = breaker.try_acquire().unwrap();
+
+    breaker.isolate();
+    probe.success();
+    assert_eq!(breaker.state(), BreakerState::Isolated);
 }
 
 /// A job that lets none of its calls finish unless all of them are admitted.
