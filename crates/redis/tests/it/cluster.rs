@@ -3,10 +3,11 @@
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
-use voussoir_redis::SharedLock;
+use voussoir_redis::{RedisError, SharedLock};
 
 use crate::deployment::{cluster, cluster_url};
 use crate::eventually;
+use crate::proxy::Proxy;
 use crate::server::Server;
 
 /// Sends a command directly to one node, and returns the reply as text.
@@ -87,6 +88,57 @@ async fn the_limit_stays_exact_while_a_slot_migrates() {
     let allowed = load.await.unwrap();
     assert!(moved > 0);
     assert_eq!(allowed, 3_000);
+}
+
+/// Hosted clusters give a new node the host name of the node that it replaces, and keep the old
+/// node running for a while. The proxy stands in for that name.
+#[tokio::test]
+async fn calls_reach_a_new_node_that_has_the_old_nodes_address() {
+    let Some(servers) = cluster(1, 1, Vec::new) else { return };
+    let [old, new] = &servers[..] else { unreachable!() };
+    let proxy = Proxy::start(old.port(), Duration::ZERO).await;
+    let announce = format!("CONFIG SET cluster-announce-port {}", proxy.port());
+    old.run(&announce);
+
+    let url = proxy.url().replace("redis:", "redis+cluster:");
+    let locks = SharedLock::new(&crate::patient(crate::try_connect(&url).await.unwrap()));
+    locks.run("job", async |_| ()).await.unwrap();
+
+    new.run(&announce);
+    new.run("CLUSTER FAILOVER TAKEOVER");
+    proxy.set_target(new.port());
+    let is_replaced = async || old.info("master_port") == Some(proxy.port());
+    eventually("the old node follows the new one", is_replaced).await;
+
+    locks.run("job", async |_| ()).await.unwrap();
+}
+
+/// The proxy stands in for a host name whose stale DNS record leads to another primary.
+#[tokio::test]
+async fn a_node_that_keeps_redirecting_to_itself_is_an_outage() {
+    let Some(servers) = cluster(2, 0, Vec::new) else { return };
+    let connect =
+        async || crate::patient(crate::try_connect(&cluster_url(&servers)).await.unwrap());
+    SharedLock::new(&connect().await).run("job", async |_| ()).await.unwrap();
+    let has_keys = |server: &&Server| server.query::<u32>("DBSIZE") > 0;
+    let owner = servers.iter().find(has_keys).unwrap();
+    let other = servers.iter().find(|server| !has_keys(server)).unwrap();
+
+    let proxy = Proxy::start(other.port(), Duration::ZERO).await;
+    owner.run(&format!("CONFIG SET cluster-announce-port {}", proxy.port()));
+    let address = format!(":{}@", proxy.port());
+    let is_announced = async || other.query::<String>("CLUSTER NODES").contains(&address);
+    eventually("the other node knows the address", is_announced).await;
+
+    let redis = connect().await;
+    let locks = SharedLock::new(&redis);
+    let error = locks.try_run("job", async |_| ()).await.unwrap_err();
+    assert!(matches!(error, RedisError::Unavailable { .. }), "{error}");
+    assert!(!redis.stats().is_available);
+
+    proxy.set_target(owner.port());
+    eventually("the outage is over", async || redis.stats().is_available).await;
+    locks.run("job", async |_| ()).await.unwrap();
 }
 
 #[tokio::test]
