@@ -101,6 +101,10 @@
 //! * There is only one connection attempt at a time, with a jittered backoff that grows from 20 ms
 //!   to 500 ms. Each attempt has 1 s for the TCP handshake, and 6 s in total.
 //!
+//! If Redis keeps answering with errors, its name may already lead to a healthy server, so a new
+//! connection is tried every 15 to 30 s (or every 15 to 30 errors, if they are rare). `OOM`,
+//! `NOPERM`, `WRONGTYPE`, and redirections do not count.
+//!
 //! ## Where these rules fall short
 //!
 //! | Situation | Effect |
