@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use voussoir_redis::RedisError;
+use voussoir_redis::{Redis, RedisError};
 
 use crate::deployment::{self, Certificates, LOGIN, replica_of, words};
 use crate::server::{Server, free_port};
@@ -64,4 +64,17 @@ async fn a_sentinel_that_reports_an_old_primary_is_outvoted_by_the_other_two() {
     let addresses = sentinels.each_ref().map(|it| format!("127.0.0.1:{}", it.port())).join(",");
     crate::setup::assert_works(&format!("redis+sentinel://{addresses}/main")).await;
     assert_eq!(old.query::<u32>("DBSIZE"), 0);
+}
+
+/// Otherwise, a loop of calls would starve the task that looks for the primary.
+#[tokio::test]
+async fn a_call_without_a_known_primary_lets_other_tasks_run() {
+    let redis = Redis::connect_lazy("redis+sentinel://127.0.0.1:1/main").unwrap();
+    assert!(redis.publish("news", b"").await.is_err());
+
+    let other = tokio::spawn(async {});
+    for _ in 0..100 {
+        assert!(redis.publish("news", b"").await.is_err());
+    }
+    assert!(other.is_finished());
 }
