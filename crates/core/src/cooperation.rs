@@ -33,3 +33,13 @@ pub fn race<F: Future + ?Sized>(
         timer.as_mut().poll(context).map(|()| None)
     })
 }
+
+/// Counts an operation toward the cooperative budget of a tokio task, and yields if that budget is
+/// used up. Does nothing on other runtimes, or without the `tokio` feature.
+///
+/// Do not replace this with an unconditional yield. `PolicyLayer` would mistake that for a
+/// redirect, and would no longer retry a POST that an inner policy has rejected.
+pub async fn consume_budget() {
+    #[cfg(feature = "tokio")]
+    coop::consume_budget().await;
+}
