@@ -73,6 +73,8 @@ mod with_metrics {
         assert_eq!(
             *lines.0.lock(),
             [
+                "cache_failed_batches_total cache=users",
+                "cache_unwritten_total cache=users",
                 "cache_removals_total cache=users cause=replaced",
                 "cache_removals_total cache=users cause=capacity",
                 "cache_removals_total cache=users cause=rejected",
