@@ -154,6 +154,16 @@ fn addresses_are_parsed_with_ports_brackets_quotes_and_escapes() {
 }
 
 #[test]
+fn an_ipv6_address_needs_no_brackets_before_its_port() {
+    let source = counted_hops("cloudfront-viewer-address", 1);
+    for (address, port) in
+        [("2001:db8:1:2:3:4:5:6", 443), ("2001:db8:1:2:3:4:5:6", 50123), ("2001:db8::7", 50123)]
+    {
+        assert_eq!(client(&source, "10.0.0.1", &[&format!("{address}:{port}")]), address);
+    }
+}
+
+#[test]
 fn an_obfuscated_hop_is_skipped_only_if_proxies_are_trusted_by_hop_count() {
     let line = ["for=203.0.113.7, for=_edge"];
     let field = "forwarded";
