@@ -97,6 +97,19 @@ fn trusted_hops_are_counted_from_the_peer() {
 }
 
 #[test]
+fn a_load_balancer_that_appends_its_own_address_counts_as_two_proxies() {
+    let networks = ["10.0.0.0/8", "192.0.2.1/32"].map(|text| text.parse().unwrap());
+    for (trusted, expected) in [
+        (TrustedProxies::Hops(1), "192.0.2.1"),
+        (TrustedProxies::Hops(2), "203.0.113.7"),
+        (TrustedProxies::networks(networks), "203.0.113.7"),
+    ] {
+        let source = Source::new("x-forwarded-for", trusted);
+        assert_eq!(client(&source, "10.0.0.1", &["6.6.6.6,203.0.113.7,192.0.2.1"]), expected);
+    }
+}
+
+#[test]
 fn a_malformed_entry_makes_the_forwarding_proxy_count_as_the_client() {
     let plain = source("x-forwarded-for");
     for entry in
