@@ -89,9 +89,13 @@ mod with_metrics {
 
 #[cfg(feature = "tracing")]
 mod with_tracing {
+    use std::future::pending;
+    use std::panic::{AssertUnwindSafe, catch_unwind};
+
+    use futures_util::FutureExt;
     use test_support::capture_logs;
 
-    use super::{cause_events, observe};
+    use super::{Cache, cause_events, observe};
 
     #[test]
     fn the_tracing_observer_logs_removal_causes_and_load_errors() {
@@ -108,5 +112,38 @@ mod with_tracing {
                 r#"WARN message=load failed cache="users" took=0ns error="NotConnected""#,
             ]
         );
+    }
+
+    /// Returns the level of each line that a cache logs during `work`.
+    fn levels(work: impl FnOnce(Cache<u32, u32>)) -> Vec<String> {
+        let cache = Cache::builder(1_000).observer(observe::tracing("users")).build().unwrap();
+        let lines = capture_logs("voussoir::cache", || work(cache));
+        lines.iter().map(|line| line.split(' ').next().unwrap().to_owned()).collect()
+    }
+
+    #[test]
+    fn missing_rows_and_canceled_loads_log_no_warning() {
+        let levels = levels(|cache| {
+            let batch = cache.get_many_or_load_async(0..500, async |_| Ok::<_, ()>([(7, 7)]));
+            assert_eq!(batch.now_or_never().unwrap().unwrap().len(), 1);
+
+            let canceled = cache.get_or_load_async(&0, |_| pending::<Result<u32, ()>>());
+            assert!(canceled.now_or_never().is_none());
+        });
+
+        assert_eq!(levels, ["DEBUG"; 501]);
+    }
+
+    #[test]
+    fn a_panicking_loader_logs_a_warning() {
+        let load = |_| -> Result<u32, ()> { panic!("in the loader") };
+        let levels = levels(|cache| {
+            catch_unwind(AssertUnwindSafe(|| cache.get_or_load(&0, load))).unwrap_err();
+
+            let shared = cache.get_or_load_async(&1, move |key| async move { load(key) });
+            shared.now_or_never().unwrap().unwrap_err();
+        });
+
+        assert_eq!(levels, ["WARN"; 2]);
     }
 }
