@@ -34,8 +34,6 @@
 //!   connection rereads the files named in the URL. If the files are invalid, the connection logs a
 //!   warning and uses the previous certificates.
 //!
-//! We test these setups with local servers. **We have not tested any cloud service.**
-//!
 //! # Permissions
 //!
 //! This command creates a Redis user that can use every type in this crate, but cannot access the
