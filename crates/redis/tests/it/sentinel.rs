@@ -3,9 +3,11 @@
 
 use std::time::Duration;
 
+use tokio::time::sleep;
 use voussoir_redis::{Redis, RedisError};
 
 use crate::deployment::{self, Certificates, LOGIN, replica_of, words};
+use crate::proxy::Proxy;
 use crate::server::{Server, free_port};
 use crate::{eventually, options};
 
@@ -55,15 +57,41 @@ async fn the_client_follows_a_planned_failover_with_tls_and_a_separate_sentinel_
 async fn a_sentinel_that_reports_an_old_primary_is_outvoted_by_the_other_two() {
     let Some(old) = Server::start(&[]) else { return };
     let new = Server::start(&[]).unwrap();
-    let sentinels = [&old, &new, &new].map(|primary| {
-        let sentinel = Server::start(&["--sentinel"]).unwrap();
-        sentinel.run(&format!("SENTINEL MONITOR main 127.0.0.1 {} 2", primary.port()));
-        sentinel
-    });
+    let sentinels = [&old, &new, &new].map(sentinel_of);
 
     let addresses = sentinels.each_ref().map(|it| format!("127.0.0.1:{}", it.port())).join(",");
     crate::setup::assert_works(&format!("redis+sentinel://{addresses}/main")).await;
     assert_eq!(old.query::<u32>("DBSIZE"), 0);
+}
+
+/// A known limit: the old sentinel keeps answering without an error, so the client never looks its
+/// name up again. The proxy stands in for that name.
+#[tokio::test]
+async fn a_retired_sentinel_hides_a_failover_until_it_is_stopped() {
+    let Some(old) = Server::start(&[]) else { return };
+    let new = Server::start(&[]).unwrap();
+    let [retired, successor] = [&old, &new].map(sentinel_of);
+    let name = Proxy::start(retired.port(), Duration::ZERO).await;
+    let url = format!("redis+sentinel://127.0.0.1:{}/main", name.port());
+    let redis = crate::try_connect(&url).await.unwrap();
+    let works = async || redis.publish("news", b"").await.is_ok();
+
+    retired.run("SENTINEL REMOVE main");
+    name.set_target(successor.port());
+    drop(old);
+    // The client asks the sentinels at least once per second.
+    sleep(Duration::from_secs(3)).await;
+    assert!(!works().await);
+    assert!(!redis.stats().is_available);
+
+    drop(retired);
+    eventually("the new primary is used", works).await;
+}
+
+fn sentinel_of(primary: &Server) -> Server {
+    let sentinel = Server::start(&["--sentinel"]).unwrap();
+    sentinel.run(&format!("SENTINEL MONITOR main 127.0.0.1 {} 2", primary.port()));
+    sentinel
 }
 
 /// Otherwise, a loop of calls would starve the task that looks for the primary.
