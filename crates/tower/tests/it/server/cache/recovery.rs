@@ -31,6 +31,8 @@ struct Scene {
     has_deadline: bool,
     /// Whether the database executes the queries of requests that have timed out.
     finishes_canceled: bool,
+    /// The status and the headers of the responses during the 10 s before the pause.
+    maintenance: Option<(u16, &'static str)>,
 }
 
 const SHORT_PAUSE: Scene = Scene {
@@ -40,6 +42,7 @@ const SHORT_PAUSE: Scene = Scene {
     pause: Duration::from_secs(5),
     has_deadline: true,
     finishes_canceled: false,
+    maintenance: None,
 };
 
 const LONG_PAUSE: Scene =
@@ -55,6 +58,7 @@ async fn time_to_recover(layer: CacheLayer, scene: Scene) -> Duration {
     let handler = service_fn(move |_: Request<Body>| {
         let pool = Arc::clone(&pool);
         let pause = pause.clone();
+        let is_before_pause = (pause.start - 10 * SECOND..pause.start).contains(&Instant::now());
         let query = async move {
             let _connection = pool.acquire().await;
             if pause.contains(&Instant::now()) {
@@ -63,6 +67,9 @@ async fn time_to_recover(layer: CacheLayer, scene: Scene) -> Duration {
             sleep(SECOND / 5).await;
         };
         async move {
+            if let Some((status, headers)) = scene.maintenance.filter(|_| is_before_pause) {
+                return Ok(reply(status, headers, "back soon"));
+            }
             if scene.finishes_canceled {
                 tokio::spawn(query).await.unwrap();
             } else {
@@ -121,5 +128,18 @@ async fn without_request_collapsing_the_service_does_not_recover_from_a_database
     for scene in [SHORT_PAUSE, LONG_PAUSE] {
         let time = time_to_recover(CacheLayer::new(1 << 20).max_wait(Duration::ZERO), scene).await;
         assert!(time > 19 * SECOND, "{time:?} for {scene:?}");
+    }
+}
+
+/// These responses turn request collapsing off. If only a stored response turned it on again, the
+/// overload would last forever.
+#[tokio::test(start_paused = true)]
+async fn the_service_recovers_after_uncacheable_responses() {
+    let always_stale = "cache-control: max-age=0, stale-if-error=1";
+
+    for maintenance in [(404, ""), (307, "location: /maintenance"), (200, always_stale)] {
+        let scene = Scene { maintenance: Some(maintenance), ..LONG_PAUSE };
+        let time = time_to_recover(CacheLayer::new(1 << 20), scene).await;
+        assert!(time < 15 * SECOND, "{time:?} for {scene:?}");
     }
 }
