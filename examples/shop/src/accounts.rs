@@ -3,7 +3,6 @@
 use axum::response::{Html, Redirect, Result};
 use axum::{Extension, Form, extract::Request, http::StatusCode};
 use axum_login::{AuthSession, AuthUser, AuthnBackend};
-use tower_sessions::Session;
 
 use crate::internal_error;
 
@@ -30,7 +29,6 @@ impl AuthUser for Customer {
 pub struct Login {
     name: String,
     password: String,
-    token: String,
 }
 
 #[derive(Clone)]
@@ -57,26 +55,15 @@ impl AuthnBackend for Customers {
 
 type Auth = AuthSession<Customers>;
 
-/// Shows the sign-in form, with a CSRF token that belongs to this visitor's session.
-pub async fn form(session: Session) -> Result<Html<String>> {
-    let token = uuid::Uuid::new_v4().to_string();
-    session.insert("token", &token).await.map_err(internal_error)?;
-    Ok(Html(format!(
-        "<form method=post><input name=token type=hidden value='{token}'>\
-         Name <input name=name> Password <input name=password type=password> \
-         <button>Sign in</button></form>"
-    )))
-}
+pub const FORM: Html<&str> = Html(
+    "<form method=post>Name <input name=name> Password <input name=password type=password> \
+     <button>Sign in</button></form>",
+);
 
-pub async fn sign_in(auth: Auth, session: Session, Form(login): Form<Login>) -> Result<Redirect> {
-    let token = session.get::<String>("token").await.map_err(internal_error)?;
-    if token.as_ref() != Some(&login.token) {
-        return Err(StatusCode::FORBIDDEN.into());
-    }
-
+pub async fn sign_in(auth: Auth, Form(login): Form<Login>) -> Result<Redirect> {
     let customer = auth.authenticate(login).await.map_err(internal_error)?;
     auth.login(&customer.ok_or(StatusCode::UNAUTHORIZED)?).await.map_err(internal_error)?;
-    Ok(Redirect::to("/account"))
+    Ok(Redirect::to("/checkout"))
 }
 
 /// Refuses visitors who have not signed in, and tells the later layers who the customer is.

@@ -9,9 +9,10 @@ use axum::body::{Body, Bytes};
 use axum::http::{HeaderValue, Request, StatusCode, header::CACHE_CONTROL, request::Parts};
 use axum::{Router, middleware::map_request, response::ErrorResponse, routing::get, routing::post};
 use axum_login::AuthManagerLayerBuilder;
-use tower_http::{compression::CompressionLayer, cors::Any, cors::CorsLayer};
+use tower_http::{compression::CompressionLayer, cors::Any, cors::CorsLayer, csrf::CsrfLayer};
 use tower_http::{services::ServeDir, set_header::SetResponseHeaderLayer};
-use tower_sessions::{MemoryStore, SessionManagerLayer};
+use tower_sessions::SessionManagerLayer;
+use tower_sessions_sqlx_store::SqliteStore;
 use voussoir::breaker::Bulkhead;
 use voussoir::ratelimit::{RateLimiter, TokenBucket};
 use voussoir::tower::{
@@ -24,7 +25,7 @@ use crate::accounts::{Customer, Customers};
 /// Builds the shop, which gives each request `timeout` to respond once its session is loaded.
 pub fn app(db: sqlx::SqlitePool, timeout: Duration) -> Router {
     let (state, transaction) = orders::Tx::setup(db.clone());
-    let sessions = SessionManagerLayer::new(MemoryStore::default());
+    let sessions = SessionManagerLayer::new(SqliteStore::new(db.clone()));
     let sessions = AuthManagerLayerBuilder::new(Customers(db), sessions).build();
 
     let proxy = TrustedProxies::networks(["127.0.0.1/32".parse().expect("a valid network")]);
@@ -36,6 +37,7 @@ pub fn app(db: sqlx::SqlitePool, timeout: Duration) -> Router {
     let once = IdempotencyLayer::by_key(IdempotencyTable::new(256 << 20, 4 << 20), |request| {
         Some(request.extensions.get::<Customer>()?.name.as_str().into())
     });
+    let once = (map_request(orders::key_from_url), once.required().idempotent_handler());
 
     // A request passes through each tuple of layers from left to right. The public pages have no
     // sessions, because the cache could give one visitor's page to another.
@@ -46,17 +48,19 @@ pub fn app(db: sqlx::SqlitePool, timeout: Duration) -> Router {
 
     // Signing in has no idempotency layer, because a replayed response would lack the cookie.
     let login = Router::new()
-        .route("/login", get(accounts::form).post(accounts::sign_in))
+        .route("/login", get(accounts::FORM).post(accounts::sign_in))
         .route_layer((timeout.clone(), map_request(read_body), bulkhead.clone()));
 
     // The transaction comes last, so that `once` stores a response only after the commit.
     let authenticate = map_request(accounts::authenticate);
     let orders = Router::new()
         .route("/account", get(accounts::show))
+        .route("/checkout", get(orders::checkout))
         .route("/orders", post(orders::pay))
-        .route_layer((authenticate, timeout, once.required(), bulkhead, transaction));
+        .route_layer((authenticate, timeout, once, bulkhead, transaction));
 
-    let private = login.merge(orders).route_layer((cache_control("no-store"), sessions));
+    let private =
+        login.merge(orders).route_layer((cache_control("no-store"), CsrfLayer::new(), sessions));
     let cors = CorsLayer::new().allow_origin(Any);
     public.merge(private).layer((cors, CompressionLayer::new(), rate_limit)).with_state(state)
 }

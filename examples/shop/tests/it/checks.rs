@@ -27,12 +27,21 @@ pub fn secrets_stay_with_their_owners(visitors: &[&Visitor]) {
     }
 }
 
+pub fn browsers_can_read_all_responses(visitors: &[&Visitor]) {
+    let visits = visitors.iter().flat_map(|visitor| &visitor.visits);
+    // Status 502 comes from a proxy, which adds no CORS headers.
+    for visit in visits.filter(|visit| visit.status != 502) {
+        assert!(visit.headers.contains_key("access-control-allow-origin"), "no CORS: {visit:?}");
+    }
+}
+
 pub async fn confirmed_payments_are_saved_once(visitors: &[&Visitor], db: &SqlitePool) {
     for Visitor { name, visits, .. } in visitors {
         for visit in visits {
             let Some(key) = visit.request_headers.get("idempotency-key") else { continue };
             let key = key.to_str().unwrap();
-            let query = sqlx::query_scalar("SELECT id FROM orders WHERE customer = ? AND note = ?");
+            let query = "SELECT id FROM orders WHERE customer = ? AND key = ? AND is_paid";
+            let query = sqlx::query_scalar(query);
             let saved: Vec<i64> = query.bind(name).bind(key).fetch_all(db).await.unwrap();
             assert!(saved.len() <= 1, "a payment was saved twice: {visit:?}");
 
@@ -42,7 +51,6 @@ pub async fn confirmed_payments_are_saved_once(visitors: &[&Visitor], db: &Sqlit
                     assert_eq!(visit.body, format!("{name} has paid for order {}\n", saved[0]));
                 }
                 402 => assert!(saved.is_empty(), "a declined payment was saved: {visit:?}"),
-                409 if key.ends_with("doomed") => {}
                 // The customer has retried these, and got one of the statuses above in the end.
                 500.. => {}
                 _ => assert_eq!(*name, STRANGER, "an honest payment was refused: {visit:?}"),
@@ -54,13 +62,14 @@ pub async fn confirmed_payments_are_saved_once(visitors: &[&Visitor], db: &Sqlit
 /// Checks that each customer has paid for exactly the orders that were saved.
 pub async fn no_payment_is_half_saved(db: &SqlitePool) {
     let query = "
-        SELECT customers.name, balance + coalesce(sum(price), 0) FROM customers
-        LEFT JOIN orders ON customer = customers.name
+        SELECT customers.name, balance, balance + coalesce(sum(price), 0) FROM customers
+        LEFT JOIN orders ON customer = customers.name AND is_paid
         LEFT JOIN products ON product = products.name
         GROUP BY customers.name";
-    let totals: Vec<(String, i64)> = sqlx::query_as(query).fetch_all(db).await.unwrap();
+    let totals: Vec<(String, i64, i64)> = sqlx::query_as(query).fetch_all(db).await.unwrap();
 
-    for (name, total) in totals {
+    for (name, balance, total) in totals {
+        assert!(balance >= 0, "{name} has overdrawn the account");
         assert_eq!(total, STARTING_BALANCE, "a payment by {name} is half saved");
     }
 }

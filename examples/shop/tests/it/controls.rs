@@ -11,7 +11,7 @@ use sqlx::{Sqlite, SqlitePool};
 use tower_http::compression::CompressionLayer;
 use tower_http::cors::{Any, CorsLayer};
 use tower_http::services::ServeDir;
-use tower_sessions::{MemoryStore, SessionManagerLayer};
+use tower_sessions::{MemoryStore, Session, SessionManagerLayer};
 use voussoir::tower::{CacheLayer, IdempotencyLayer, IdempotencyTable};
 
 pub fn without_our_layers(db: SqlitePool, _timeout: Duration) -> Router {
@@ -34,8 +34,16 @@ pub fn with_cache_behind_sessions(db: SqlitePool, _timeout: Duration) -> Router 
 
     let mut routes = Routes::new();
     routes.public = routes.public.layer(cache.clone());
+    routes.login = Router::new().route("/login", get(form_with_token).post(accounts::sign_in));
     routes.login = routes.login.route_layer((cache, cache_control("max-age=60")));
     routes.behind_other_middleware(db)
+}
+
+/// Shows a sign-in form with a CSRF token from the session, as many applications do.
+async fn form_with_token(session: Session) -> String {
+    let token = uuid::Uuid::new_v4().to_string();
+    session.insert("token", &token).await.unwrap();
+    format!("<form action='/login?key={token}'>")
 }
 
 type State = axum_sqlx_tx::State<Sqlite>;
@@ -53,9 +61,10 @@ impl Routes {
                 .route("/products", get(orders::products))
                 .fallback_service(ServeDir::new("static"))
                 .layer(cache_control("max-age=60")),
-            login: Router::new().route("/login", get(accounts::form).post(accounts::sign_in)),
+            login: Router::new().route("/login", get(accounts::FORM).post(accounts::sign_in)),
             orders: Router::new()
                 .route("/account", get(accounts::show))
+                .route("/checkout", get(orders::checkout))
                 .route("/orders", post(orders::pay)),
         }
     }

@@ -92,7 +92,8 @@ impl History {
 fn browse(random: &mut Rng) -> Step {
     let page = one_of(random, PUBLIC_PAGES);
     match random.u8(..8) {
-        0 | 1 => Step::Get("/account"),
+        0 => Step::Get("/account"),
+        1 => Step::Get("/checkout"),
         2 => Step::Reload(page),
         3 => Step::Preflight(page),
         _ => Step::Get(page),

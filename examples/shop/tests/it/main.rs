@@ -8,6 +8,7 @@
 
 mod checks;
 mod controls;
+mod crashes;
 mod history;
 #[path = "../../../../crates/tower/tests/it/proxy.rs"]
 mod proxy;
@@ -19,13 +20,14 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use reqwest::Method;
 use test_support::size;
 use tokio::runtime::Runtime;
 use tokio::time::timeout;
 
 use crate::history::{History, Transport};
 use crate::site::{App, Site};
-use crate::visitor::Visitor;
+use crate::visitor::{Visit, Visitor};
 
 #[test]
 fn the_shop_is_safe_and_transparent_in_random_histories() {
@@ -36,16 +38,15 @@ fn the_shop_is_safe_and_transparent_in_random_histories() {
     }
 
     // Make sure that the histories have declined payments, failed commits, floods, and timeouts.
-    for status in [402, 409, 429, 500, 504] {
+    for status in [402, 429, 500, 504] {
         assert!(statuses.contains(&status), "no {status} among {statuses:?}");
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn stalled_uploads_do_not_hold_up_other_visitors() {
-    let history =
-        History { transport: Transport::Http1, has_faults: false, ..History::generate(0) };
-    let site = Site::start(shop::app, &history).await.unwrap();
+    let site = healthy_site().await;
+    let history = History::generate(0);
 
     let visit = async {
         let _uploads = join_all((0..20).map(|_| stranger::stall_an_upload(&site))).await;
@@ -53,6 +54,37 @@ async fn stalled_uploads_do_not_hold_up_other_visitors() {
     };
     let customer = timeout(Duration::from_secs(30), visit).await.expect("all permits are taken");
     assert!(customer.visits.iter().all(|visit| visit.status < 500));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn strangers_get_no_session() {
+    let site = healthy_site().await;
+    let stranger = Visitor::new(&site, stranger::STRANGER, false);
+    let sign_in = |password| stranger.post("/login", format!("name=ada&password={password}"));
+
+    for (request, status) in [
+        (stranger.request(Method::GET, "/login"), 200),
+        (sign_in("wrong"), 401),
+        (sign_in("secret").header("origin", "https://evil.example"), 403),
+    ] {
+        let visit = Visit::try_make(request).await.unwrap();
+        assert_eq!((visit.status, visit.cookie()), (status, None));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn each_order_form_pays_once() {
+    let site = healthy_site().await;
+    let mut ada = Visitor::new(&site, "ada", false);
+    ada.sign_in().await;
+
+    for number in [1, 2] {
+        let action = format!("/orders?key={}", ada.get("/checkout").await.token().unwrap());
+        let click = || Visit::try_make(ada.post(&action, "product=chisel".into()));
+        for receipt in join_all([click(), click()]).await {
+            assert_eq!(receipt.unwrap().body, format!("ada has paid for order {number}\n"));
+        }
+    }
 }
 
 #[test]
@@ -65,6 +97,12 @@ fn a_transaction_in_front_of_idempotency_loses_payments() {
 #[should_panic(expected = "two visitors got the same token or cookie")]
 fn a_cache_behind_the_sessions_shares_a_token() {
     check_mistake(controls::with_cache_behind_sessions);
+}
+
+async fn healthy_site() -> Site {
+    let history =
+        History { transport: Transport::Http1, has_faults: false, ..History::generate(0) };
+    Site::start(shop::app, &history).await.unwrap()
 }
 
 /// Checks a control without proxies, so that it also fails where they are not installed.
@@ -101,6 +139,7 @@ fn play(app: App, history: &History) -> Option<(Vec<Visitor>, Visitor)> {
 
         let everybody: Vec<_> = honest.iter().chain([&stranger]).collect();
         checks::secrets_stay_with_their_owners(&everybody);
+        checks::browsers_can_read_all_responses(&everybody);
         checks::confirmed_payments_are_saved_once(&everybody, &site.db).await;
         checks::no_payment_is_half_saved(&site.db).await;
         Some((honest, stranger))

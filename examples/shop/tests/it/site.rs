@@ -10,6 +10,7 @@ use sqlx::SqlitePool;
 use sqlx::sqlite::{SqliteConnectOptions, SqlitePoolOptions, SqliteSynchronous};
 use tempfile::TempDir;
 use tokio::net::TcpListener;
+use tower_sessions_sqlx_store::SqliteStore;
 
 use crate::history::{CUSTOMERS, History, Transport};
 use crate::proxy::Proxy;
@@ -24,10 +25,11 @@ pub const STARTING_BALANCE: i64 = 5000;
 /// The hash of `secret`, with parameters that make it quick to verify.
 const PASSWORD_HASH: &str = "$argon2id$v=19$m=8,t=1,p=1$proBWbSi+M0$+l2CJoStz+Z06Pvg1I7V9g";
 
-/// Makes an order whose note ends in `doomed` violate a constraint that only `COMMIT` checks.
+/// Makes the orders of a customer in `doomed` violate a constraint that only `COMMIT` checks.
 const FAILING_COMMITS: &str = "
+    CREATE TABLE doomed (customer TEXT);
     CREATE TABLE violations (product TEXT REFERENCES products DEFERRABLE INITIALLY DEFERRED);
-    CREATE TRIGGER doom AFTER INSERT ON orders WHEN new.note LIKE '%doomed'
+    CREATE TRIGGER doom AFTER INSERT ON orders WHEN new.customer IN doomed
     BEGIN INSERT INTO violations VALUES ('no such product'); END";
 
 pub type App = fn(SqlitePool, Duration) -> Router;
@@ -66,9 +68,18 @@ impl Site {
     pub fn stall(&self, time: Duration) {
         *self.next_stall.lock().unwrap() = time;
     }
+
+    /// Makes the commits of this customer's orders fail while `work` runs.
+    pub async fn fail_commits<F: Future>(&self, customer: &str, work: F) -> F::Output {
+        let run = |query: &'static str| sqlx::query(query).bind(customer).execute(&self.db);
+        run("INSERT INTO doomed VALUES (?)").await.unwrap();
+        let output = work.await;
+        run("DELETE FROM doomed WHERE customer = ?").await.unwrap();
+        output
+    }
 }
 
-async fn connect(directory: &TempDir, next_stall: Arc<Mutex<Duration>>) -> SqlitePool {
+pub async fn connect(directory: &TempDir, next_stall: Arc<Mutex<Duration>>) -> SqlitePool {
     let options = SqliteConnectOptions::new()
         .filename(directory.path().join("shop.db"))
         .create_if_missing(true)
@@ -89,10 +100,11 @@ async fn connect(directory: &TempDir, next_stall: Arc<Mutex<Duration>>) -> Sqlit
     pool.connect_with(options).await.unwrap()
 }
 
-async fn fill(db: &SqlitePool) {
+pub async fn fill(db: &SqlitePool) {
     for script in [include_str!("../../schema.sql"), FAILING_COMMITS] {
         sqlx::raw_sql(script).execute(db).await.unwrap();
     }
+    SqliteStore::new(db.clone()).migrate().await.unwrap();
     for name in CUSTOMERS.into_iter().chain([STRANGER]) {
         let insert = sqlx::query("INSERT INTO customers VALUES (?, ?, ?)");
         insert.bind(name).bind(PASSWORD_HASH).bind(STARTING_BALANCE).execute(db).await.unwrap();

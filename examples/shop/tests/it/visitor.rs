@@ -60,7 +60,7 @@ impl Visitor {
         visitor
     }
 
-    async fn get(&mut self, path: &str) -> Visit {
+    pub async fn get(&mut self, path: &str) -> Visit {
         self.send_with_retries(self.request(Method::GET, path)).await
     }
 
@@ -79,15 +79,14 @@ impl Visitor {
     }
 
     pub async fn sign_in(&mut self) {
-        let page = self.get("/login").await;
-        let form = format!("name={}&password=secret&token={}", self.name, page.token().unwrap());
+        self.get("/login").await;
+        let form = format!("name={}&password=secret", self.name);
         self.send_with_retries(self.post("/login", form)).await;
     }
 
     /// Pays with the step's number as the key, so different customers often use the same key.
     async fn pay(&mut self, site: &Site, number: usize, product: &str, fault: Option<Fault>) {
-        let suffix = if fault == Some(Fault::FailedCommit) { "-doomed" } else { "" };
-        let request = self.payment(&format!("{number}{suffix}"), product);
+        let request = self.payment(&number.to_string(), product);
         let attempt = || Visit::make(request.try_clone().unwrap());
 
         match fault {
@@ -100,17 +99,19 @@ impl Visitor {
                 self.visits.extend([first, second]);
             }
             Some(Fault::Timeout) => site.stall(SHORT_TIMEOUT * 3 / 2),
-            Some(Fault::FailedCommit) | None => {}
+            Some(Fault::FailedCommit) => {
+                self.visits.push(site.fail_commits(self.name, attempt()).await);
+            }
+            None => {}
         }
         self.send_with_retries(request).await;
     }
 
-    /// Builds a payment whose note is its key, so that the checks can find it in the database.
     pub fn payment(&self, key: &str, product: &str) -> RequestBuilder {
-        self.post("/orders", format!("product={product}&note={key}")).header("idempotency-key", key)
+        self.post("/orders", format!("product={product}")).header("idempotency-key", key)
     }
 
-    fn post(&self, path: &str, form: String) -> RequestBuilder {
+    pub fn post(&self, path: &str, form: String) -> RequestBuilder {
         let request = self.request(Method::POST, path);
         request.header("content-type", "application/x-www-form-urlencoded").body(form)
     }
@@ -170,9 +171,9 @@ impl Visit {
         })
     }
 
-    /// Returns the CSRF token, if this is the sign-in form.
+    /// Returns the random key of a form, which no other visitor may get.
     pub fn token(&self) -> Option<&str> {
-        self.body.split_once("value='")?.1.split('\'').next()
+        self.body.split_once("?key=")?.1.split('\'').next()
     }
 
     /// Returns the cookie that the response sets, unless it only removes one.
