@@ -4,7 +4,7 @@ use axum::response::{Html, Redirect, Result};
 use axum::{Extension, Form, extract::Request, http::StatusCode};
 use axum_login::{AuthSession, AuthUser, AuthnBackend};
 
-use crate::internal_error;
+use crate::{internal_error, message, page};
 
 #[derive(Clone, Debug)]
 pub struct Customer {
@@ -54,25 +54,30 @@ impl AuthnBackend for Customers {
 }
 
 type Auth = AuthSession<Customers>;
+type ErrorPage = (StatusCode, Html<String>);
 
-pub const FORM: Html<&str> = Html(
-    "<form method=post>Name <input name=name> Password <input name=password type=password> \
-     <button>Sign in</button></form>",
-);
+pub async fn form() -> Html<String> {
+    page(
+        "<form method=post><label>Name <input name=name></label> <label>Password \
+         <input name=password type=password></label> <button>Sign in</button></form>",
+    )
+}
 
 pub async fn sign_in(auth: Auth, Form(login): Form<Login>) -> Result<Redirect> {
     let customer = auth.authenticate(login).await.map_err(internal_error)?;
-    auth.login(&customer.ok_or(StatusCode::UNAUTHORIZED)?).await.map_err(internal_error)?;
+    let customer = customer.ok_or((StatusCode::UNAUTHORIZED, message("wrong name or password")))?;
+    auth.login(&customer).await.map_err(internal_error)?;
     Ok(Redirect::to("/checkout"))
 }
 
 /// Refuses visitors who have not signed in, and tells the later layers who the customer is.
-pub async fn authenticate(auth: Auth, mut request: Request) -> Result<Request, StatusCode> {
-    let customer = auth.user().await.ok_or(StatusCode::UNAUTHORIZED)?;
+pub async fn authenticate(auth: Auth, mut request: Request) -> Result<Request, ErrorPage> {
+    let customer =
+        auth.user().await.ok_or((StatusCode::UNAUTHORIZED, message("please sign in")))?;
     request.extensions_mut().insert(customer);
     Ok(request)
 }
 
-pub async fn show(Extension(customer): Extension<Customer>) -> String {
-    format!("{} has {} cents\n", customer.name, customer.balance)
+pub async fn show(Extension(customer): Extension<Customer>) -> Html<String> {
+    message(&format!("{} has {} cents", customer.name, customer.balance))
 }

@@ -2,12 +2,14 @@
 
 pub mod accounts;
 pub mod orders;
+pub mod products;
 
 use std::time::Duration;
 
 use axum::body::{Body, Bytes};
 use axum::http::{HeaderValue, Request, StatusCode, header::CACHE_CONTROL, request::Parts};
-use axum::{Router, middleware::map_request, response::ErrorResponse, routing::get, routing::post};
+use axum::response::{ErrorResponse, Html};
+use axum::{Extension, Router, middleware::map_request, routing::get, routing::post};
 use axum_login::AuthManagerLayerBuilder;
 use tower_http::{compression::CompressionLayer, cors::Any, cors::CorsLayer, csrf::CsrfLayer};
 use tower_http::{services::ServeDir, set_header::SetResponseHeaderLayer};
@@ -16,14 +18,15 @@ use tower_sessions_sqlx_store::SqliteStore;
 use voussoir::breaker::Bulkhead;
 use voussoir::ratelimit::{RateLimiter, TokenBucket};
 use voussoir::tower::{
-    BulkheadLayer, CacheLayer, ClientSource, IdempotencyLayer, IdempotencyTable, RateLimitLayer,
-    TimeoutLayer, TrustedProxies,
+    BulkheadLayer, ClientSource, IdempotencyLayer, IdempotencyTable, RateLimitLayer, TimeoutLayer,
+    TrustedProxies,
 };
 
 use crate::accounts::{Customer, Customers};
 
 /// Builds the shop, which gives each request `timeout` to respond once its session is loaded.
 pub fn app(db: sqlx::SqlitePool, timeout: Duration) -> Router {
+    let catalog = Extension(products::Catalog::new(db.clone()));
     let (state, transaction) = orders::Tx::setup(db.clone());
     let sessions = SessionManagerLayer::new(SqliteStore::new(db.clone()));
     let sessions = AuthManagerLayerBuilder::new(Customers(db), sessions).build();
@@ -33,22 +36,20 @@ pub fn app(db: sqlx::SqlitePool, timeout: Duration) -> Router {
     let rate_limit = RateLimitLayer::new(limiter).clients(ClientSource::new(proxy));
     let bulkhead = BulkheadLayer::new(Bulkhead::builder(8).queue(1000, timeout).build());
     let timeout = TimeoutLayer::new(timeout);
-    let cache = CacheLayer::new(64 << 20);
     let once = IdempotencyLayer::by_key(IdempotencyTable::new(256 << 20, 4 << 20), |request| {
         Some(request.extensions.get::<Customer>()?.name.as_str().into())
     });
     let once = (map_request(orders::key_from_url), once.required().idempotent_handler());
 
-    // A request passes through each tuple of layers from left to right. The public pages have no
-    // sessions, because the cache could give one visitor's page to another.
+    // A request passes through each tuple of layers from left to right.
     let public = Router::new()
-        .route("/products", get(orders::products))
+        .route("/products", get(products::show))
         .fallback_service(ServeDir::new("static"))
-        .layer((timeout.clone(), cache, bulkhead.clone(), cache_control("max-age=60")));
+        .layer((timeout.clone(), bulkhead.clone(), cache_control("max-age=60")));
 
     // Signing in has no idempotency layer, because a replayed response would lack the cookie.
     let login = Router::new()
-        .route("/login", get(accounts::FORM).post(accounts::sign_in))
+        .route("/login", get(accounts::form).post(accounts::sign_in))
         .route_layer((timeout.clone(), map_request(read_body), bulkhead.clone()));
 
     // The transaction comes last, so that `once` stores a response only after the commit.
@@ -62,7 +63,8 @@ pub fn app(db: sqlx::SqlitePool, timeout: Duration) -> Router {
     let private =
         login.merge(orders).route_layer((cache_control("no-store"), CsrfLayer::new(), sessions));
     let cors = CorsLayer::new().allow_origin(Any);
-    public.merge(private).layer((cors, CompressionLayer::new(), rate_limit)).with_state(state)
+    let routes = public.merge(private).layer(catalog);
+    routes.layer((cors, CompressionLayer::new(), rate_limit)).with_state(state)
 }
 
 /// Returns a layer that gives responses a default `Cache-Control` header.
@@ -73,6 +75,15 @@ pub fn cache_control(value: &'static str) -> SetResponseHeaderLayer<HeaderValue>
 /// Waits for the whole body, so that a stalled upload holds no permit. `once` does that itself.
 async fn read_body(head: Parts, body: Bytes) -> Request<Body> {
     Request::from_parts(head, body.into())
+}
+
+/// Returns a page with this HTML, in which the caller has escaped any text from the database.
+fn page(html: &str) -> Html<String> {
+    Html(format!("{}{html}\n", include_str!("page.html")))
+}
+
+fn message(text: &str) -> Html<String> {
+    page(&format!("<p>{}</p>", html_escape::encode_text(text)))
 }
 
 fn internal_error(error: impl std::fmt::Display) -> ErrorResponse {

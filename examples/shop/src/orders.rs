@@ -1,10 +1,10 @@
-//! Products, and how customers pay for them.
+//! How customers pay for products.
 
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{Html, Result};
-use axum::{Extension, Form, Json, extract::Request, extract::State};
+use axum::{Extension, Form, extract::Request};
 
-use crate::{accounts::Customer, internal_error};
+use crate::{accounts::Customer, internal_error, message, page, products::Catalog};
 
 /// The request's transaction. Its layer commits it unless the response has an error status.
 pub type Tx = axum_sqlx_tx::Tx<sqlx::Sqlite>;
@@ -14,18 +14,19 @@ pub struct Order {
     product: String,
 }
 
-pub async fn products(State(db): State<sqlx::SqlitePool>) -> Result<Json<Vec<(String, i64)>>> {
-    let query = sqlx::query_as("SELECT name, price FROM products ORDER BY name");
-    Ok(Json(query.fetch_all(&db).await.map_err(internal_error)?))
-}
-
 /// Shows an order form with a new idempotency key, so that a double click or a reload pays once.
-pub async fn checkout() -> Html<String> {
+pub async fn checkout(Extension(catalog): Extension<Catalog>) -> Result<Html<String>> {
+    let mut options = String::new();
+    for (name, price) in catalog.products().await?.iter() {
+        let name = html_escape::encode_quoted_attribute(name);
+        options += &format!("<option value='{name}'>{name}: {price} cents</option>");
+    }
+
     let key = uuid::Uuid::new_v4();
-    Html(format!(
-        "<form method=post action='/orders?key={key}'>\
-         Product <input name=product value=chisel> <button>Pay</button></form>"
-    ))
+    Ok(page(&format!(
+        "<form method=post action='/orders?key={key}'><label>Product \
+         <select name=product>{options}</select></label> <button>Pay</button></form>"
+    )))
 }
 
 /// Copies a form's idempotency key from the URL into the header, which a form cannot send.
@@ -41,7 +42,7 @@ pub async fn pay(
     headers: HeaderMap,
     mut tx: Tx,
     Form(Order { product }): Form<Order>,
-) -> Result<String> {
+) -> Result<Html<String>> {
     let key = headers.get("idempotency-key").and_then(|key| key.to_str().ok());
     let key = key.filter(|key| (1..=255).contains(&key.len())).ok_or(StatusCode::BAD_REQUEST)?;
     save_once(&mut tx, &name, key, &product).await.map_err(internal_error)?;
@@ -49,15 +50,15 @@ pub async fn pay(
     let query = "SELECT id, is_paid FROM orders WHERE customer = ? AND key = ? AND product = ?";
     let query = sqlx::query_as(query).bind(&name).bind(key).bind(&product);
     let order = query.fetch_optional(&mut tx).await.map_err(internal_error)?;
-    let mismatch = (StatusCode::UNPROCESSABLE_ENTITY, "unknown product, or a reused key\n");
+    let mismatch = (StatusCode::UNPROCESSABLE_ENTITY, message("unknown product, or a reused key"));
     let (number, is_paid): (i64, bool) = order.ok_or(mismatch)?;
 
     if !is_paid {
         // The layer would roll a declined order back, and a late retry could then still pay.
         tx.commit().await.map_err(internal_error)?;
-        return Err((StatusCode::PAYMENT_REQUIRED, "your balance is too low\n").into());
+        return Err((StatusCode::PAYMENT_REQUIRED, message("your balance is too low")).into());
     }
-    Ok(format!("{name} has paid for order {number}\n"))
+    Ok(message(&format!("{name} has paid for order {number}")))
 }
 
 /// Saves an order as paid or declined, unless its key is used or its product does not exist.

@@ -1,11 +1,9 @@
 //! What must hold after each history.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 
-use reqwest::Method;
 use sqlx::SqlitePool;
 
-use crate::history::PUBLIC_PAGES;
 use crate::site::STARTING_BALANCE;
 use crate::stranger::STRANGER;
 use crate::visitor::{Visit, Visitor};
@@ -20,7 +18,7 @@ pub fn secrets_stay_with_their_owners(visitors: &[&Visitor]) {
             }
 
             // Account pages and receipts begin with their customer's name.
-            if let Some((owner, _)) = visit.body.split_once(" has ") {
+            if let Some((owner, _)) = visit.message().split_once(" has ") {
                 assert_eq!(owner, *name, "a visitor got another visitor's page: {visit:?}");
             }
         }
@@ -48,7 +46,7 @@ pub async fn confirmed_payments_are_saved_once(visitors: &[&Visitor], db: &Sqlit
             match visit.status {
                 200..300 => {
                     assert!(!saved.is_empty(), "a confirmed payment was not saved: {visit:?}");
-                    assert_eq!(visit.body, format!("{name} has paid for order {}\n", saved[0]));
+                    assert_eq!(visit.message(), format!("{name} has paid for order {}", saved[0]));
                 }
                 402 => assert!(saved.is_empty(), "a declined payment was saved: {visit:?}"),
                 // The customer has retried these, and got one of the statuses above in the end.
@@ -71,23 +69,6 @@ pub async fn no_payment_is_half_saved(db: &SqlitePool) {
     for (name, balance, total) in totals {
         assert!(balance >= 0, "{name} has overdrawn the account");
         assert_eq!(total, STARTING_BALANCE, "a payment by {name} is half saved");
-    }
-}
-
-pub fn repeated_public_pages_are_hits(visitors: &[Visitor]) {
-    let is_cacheable = |visit: &&Visit| {
-        visit.method == Method::GET
-            && PUBLIC_PAGES.contains(&visit.url.path())
-            && !visit.request_headers.contains_key("cookie")
-            && visit.status < 500
-    };
-
-    for visitor in visitors {
-        let mut seen = HashSet::new();
-        for visit in visitor.visits.iter().filter(is_cacheable) {
-            let is_new = seen.insert(&visit.url);
-            assert!(is_new || visit.headers.contains_key("age"), "expected a hit: {visit:?}");
-        }
     }
 }
 
@@ -117,7 +98,7 @@ fn comparable_body(visit: &Visit) -> String {
 
 /// Returns the headers, except those that vary by chance, and those that our layers add on purpose.
 fn comparable_headers(visit: &Visit) -> Vec<(&str, &str)> {
-    let ignored = ["content-length", "date", "set-cookie", "age", "ratelimit", "ratelimit-policy"];
+    let ignored = ["content-length", "date", "set-cookie", "ratelimit", "ratelimit-policy"];
     let lines = visit.headers.iter().map(|(name, value)| (name.as_str(), value.to_str().unwrap()));
     let mut lines: Vec<_> = lines.filter(|(name, _)| !ignored.contains(name)).collect();
     lines.sort_unstable();

@@ -3,16 +3,16 @@
 use std::time::Duration;
 
 use axum::routing::{get, post};
-use axum::{Router, middleware::map_request};
+use axum::{Extension, Router, middleware::map_request};
 use axum_login::AuthManagerLayerBuilder;
 use shop::accounts::{self, Customer, Customers};
-use shop::{cache_control, orders};
+use shop::{cache_control, orders, products};
 use sqlx::{Sqlite, SqlitePool};
 use tower_http::compression::CompressionLayer;
 use tower_http::cors::{Any, CorsLayer};
 use tower_http::services::ServeDir;
-use tower_sessions::{MemoryStore, Session, SessionManagerLayer};
-use voussoir::tower::{CacheLayer, IdempotencyLayer, IdempotencyTable};
+use tower_sessions::{MemoryStore, SessionManagerLayer};
+use voussoir::tower::{IdempotencyLayer, IdempotencyTable};
 
 pub fn without_our_layers(db: SqlitePool, _timeout: Duration) -> Router {
     Routes::new().behind_other_middleware(db)
@@ -24,26 +24,8 @@ pub fn with_transaction_in_front(db: SqlitePool, _timeout: Duration) -> Router {
     });
 
     let mut routes = Routes::new();
-    routes.public = routes.public.layer(CacheLayer::new(1 << 20));
     routes.orders = routes.orders.route_layer(once);
     routes.behind_other_middleware(db)
-}
-
-pub fn with_cache_behind_sessions(db: SqlitePool, _timeout: Duration) -> Router {
-    let cache = CacheLayer::new(1 << 20);
-
-    let mut routes = Routes::new();
-    routes.public = routes.public.layer(cache.clone());
-    routes.login = Router::new().route("/login", get(form_with_token).post(accounts::sign_in));
-    routes.login = routes.login.route_layer((cache, cache_control("max-age=60")));
-    routes.behind_other_middleware(db)
-}
-
-/// Shows a sign-in form with a CSRF token from the session, as many applications do.
-async fn form_with_token(session: Session) -> String {
-    let token = uuid::Uuid::new_v4().to_string();
-    session.insert("token", &token).await.unwrap();
-    format!("<form action='/login?key={token}'>")
 }
 
 type State = axum_sqlx_tx::State<Sqlite>;
@@ -58,10 +40,10 @@ impl Routes {
     fn new() -> Self {
         Self {
             public: Router::new()
-                .route("/products", get(orders::products))
+                .route("/products", get(products::show))
                 .fallback_service(ServeDir::new("static"))
                 .layer(cache_control("max-age=60")),
-            login: Router::new().route("/login", get(accounts::FORM).post(accounts::sign_in)),
+            login: Router::new().route("/login", get(accounts::form).post(accounts::sign_in)),
             orders: Router::new()
                 .route("/account", get(accounts::show))
                 .route("/checkout", get(orders::checkout))
@@ -70,6 +52,7 @@ impl Routes {
     }
 
     fn behind_other_middleware(self, db: SqlitePool) -> Router {
+        let catalog = Extension(products::Catalog::new(db.clone()));
         let (state, transaction) = orders::Tx::setup(db.clone());
         let sessions = SessionManagerLayer::new(MemoryStore::default());
         let sessions = AuthManagerLayerBuilder::new(Customers(db), sessions).build();
@@ -77,6 +60,6 @@ impl Routes {
         let orders = self.orders.route_layer((map_request(accounts::authenticate), transaction));
         let private = self.login.merge(orders).route_layer((cache_control("no-store"), sessions));
         let cors = CorsLayer::new().allow_origin(Any);
-        self.public.merge(private).layer((cors, CompressionLayer::new())).with_state(state)
+        self.public.merge(private).layer((cors, CompressionLayer::new(), catalog)).with_state(state)
     }
 }

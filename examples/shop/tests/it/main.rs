@@ -82,8 +82,34 @@ async fn each_order_form_pays_once() {
         let action = format!("/orders?key={}", ada.get("/checkout").await.token().unwrap());
         let click = || Visit::try_make(ada.post(&action, "product=chisel".into()));
         for receipt in join_all([click(), click()]).await {
-            assert_eq!(receipt.unwrap().body, format!("ada has paid for order {number}\n"));
+            assert_eq!(receipt.unwrap().message(), format!("ada has paid for order {number}"));
         }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn guests_and_customers_share_the_cached_products() {
+    let site = healthy_site().await;
+    let mut ada = Visitor::new(&site, "ada", false);
+    ada.get("/products").await;
+    ada.sign_in().await;
+
+    sqlx::query("UPDATE products SET price = 1").execute(&site.db).await.unwrap();
+    for path in ["/products", "/checkout"] {
+        assert!(ada.get(path).await.body.contains("chisel: 1200 cents"), "{path}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn pages_escape_the_names_of_products() {
+    let site = healthy_site().await;
+    sqlx::query("INSERT INTO products VALUES ('<saw>', 1)").execute(&site.db).await.unwrap();
+    let mut ada = Visitor::new(&site, "ada", false);
+    ada.sign_in().await;
+
+    for path in ["/products", "/checkout"] {
+        let page = ada.get(path).await.body;
+        assert!(page.contains("&lt;saw&gt;") && !page.contains("<saw>"), "{page}");
     }
 }
 
@@ -91,12 +117,6 @@ async fn each_order_form_pays_once() {
 #[should_panic(expected = "a confirmed payment was not saved")]
 fn a_transaction_in_front_of_idempotency_loses_payments() {
     check_mistake(controls::with_transaction_in_front);
-}
-
-#[test]
-#[should_panic(expected = "two visitors got the same token or cookie")]
-fn a_cache_behind_the_sessions_shares_a_token() {
-    check_mistake(controls::with_cache_behind_sessions);
 }
 
 async fn healthy_site() -> Site {
@@ -116,7 +136,6 @@ fn check_mistake(app: App) {
 fn check(app: App, history: &History) -> BTreeSet<u16> {
     println!("VOUSSOIR_SEED={} with {:?}", history.seed, history.transport);
     let Some((honest, stranger)) = play(app, history) else { return BTreeSet::new() };
-    checks::repeated_public_pages_are_hits(&honest);
 
     if !history.has_faults {
         let control = play(controls::without_our_layers, &history.without_stranger());

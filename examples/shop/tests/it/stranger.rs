@@ -33,7 +33,7 @@ const FALSE_HEADERS: [Headers; 10] = [
 
 #[derive(Clone)]
 pub enum Lie {
-    /// Requests a page without a cookie, so that the request can reach the cache.
+    /// Requests a page without a cookie.
     Page(Method, &'static str, Headers),
     /// Pays with a key that a customer may have used, too.
     Payment(u8, Headers),

@@ -22,8 +22,8 @@ pub struct Visitor {
 /// A request and its response.
 #[derive(Clone, Debug)]
 pub struct Visit {
-    pub method: Method,
-    pub url: reqwest::Url,
+    #[expect(dead_code, reason = "failed checks print it")]
+    request_line: String,
     pub request_headers: HeaderMap,
     pub status: u16,
     pub headers: HeaderMap,
@@ -157,18 +157,23 @@ impl Visit {
     pub async fn try_make(request: RequestBuilder) -> reqwest::Result<Self> {
         let (client, request) = request.build_split();
         let request = request.unwrap();
-        let method = request.method().clone();
+        let request_line = format!("{} {}", request.method(), request.url());
         let request_headers = request.headers().clone();
 
         let response = client.execute(request).await?;
         Ok(Self {
-            method,
-            url: response.url().clone(),
+            request_line,
             request_headers,
             status: response.status().as_u16(),
             headers: response.headers().clone(),
             body: response.text().await?,
         })
+    }
+
+    /// Returns the text of the page's first paragraph, or an empty string.
+    pub fn message(&self) -> &str {
+        let paragraph = self.body.lines().find_map(|line| line.strip_prefix("<p>"));
+        paragraph.unwrap_or_default().trim_end_matches("</p>")
     }
 
     /// Returns the random key of a form, which no other visitor may get.
