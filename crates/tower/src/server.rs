@@ -2,8 +2,6 @@
 //! with an error.
 
 pub(crate) mod bulkhead;
-#[cfg(feature = "cache")]
-pub(crate) mod cache;
 pub(crate) mod client_ip;
 pub(crate) mod headers;
 #[cfg(feature = "idempotency")]

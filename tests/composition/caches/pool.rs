@@ -12,7 +12,6 @@ use crate::service::{MS, SECOND};
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum Fault {
-    None,
     /// A query that gets its connection during the fault never gets an answer, and holds the
     /// connection until the query is canceled.
     Failover,

@@ -1,9 +1,20 @@
-//! Generates the scenario for a seed, and the keys that its calls ask for.
+//! Generates the scenario for a seed, and the keys that its calls ask for, and plays it. The tests
+//! of the gateway's response cache use this file, too.
 
+use std::ops::Range;
+use std::rc::Rc;
 use std::time::Duration;
 
+use tokio::task::{spawn_local, yield_now};
+use tokio::time::timeout;
 use voussoir_core::internal::Random;
-use voussoir_sim::{Call, CallKind, FaultKind, Ingredient, Scenario, Simulation};
+use voussoir_sim::{
+    Call, CallKind, Check, Cluster, FaultKind, Ingredient, Property, Scenario, Simulation,
+};
+
+/// How long stale values stay usable in `Mode::StaleIfError`. Many of the simulated faults last
+/// longer than this.
+pub(super) const STALE_TIME: Duration = Duration::from_secs(30);
 
 /// How the calls choose their keys, and how the cache is configured.
 #[derive(Clone, Copy, Debug)]
@@ -16,11 +27,9 @@ pub(super) struct Workload {
     /// Among the reads of the most popular key, the share that directly follow an impatient caller.
     /// An impatient caller asks for the same key and cancels early.
     impatient_share: f64,
-    pub(super) impatience: Duration,
+    impatience: Duration,
     pub(super) ttl: Duration,
     pub(super) mode: Mode,
-    /// Whether there is a `TimeoutLayer`, whose deadline `CacheLayer` can see.
-    pub(super) has_deadline: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -50,7 +59,7 @@ impl Workload {
     /// Returns whether to make an extra call just before `call`, which asks for the same key and
     /// cancels early. The simulator's baseline run, which the cache is compared with, does not get
     /// these extra calls.
-    pub(super) fn follows_impatient_caller(&self, call: Call) -> bool {
+    fn follows_impatient_caller(&self, call: Call) -> bool {
         let mut random = Random::seeded(self.random(call).next_u64());
         call.kind() == CallKind::Get
             && self.key(call) == 0
@@ -62,7 +71,55 @@ impl Workload {
     }
 }
 
-pub(super) fn draw(seed: u64) -> (Workload, Scenario) {
+/// Asserts that at most 1% of the seeds violate a property.
+///
+/// Also prints the excused seeds, which exceed a limit but do not count as violations. In those
+/// simulations, the database keeps working on canceled queries, and the service fails at least as
+/// often without a cache.
+pub(super) fn simulate<C>(seeds: Range<u64>, new_client: fn(Workload, Cluster) -> C)
+where
+    C: AsyncFn(Call) -> bool + 'static,
+{
+    let mut violations = Vec::new();
+    let mut excused = Vec::new();
+
+    for seed in seeds.clone() {
+        let (workload, scenario) = draw(seed);
+        let others =
+            Property::ALL.iter().filter(|it| !matches!(it, Property::NoHarm | Property::Recovery));
+        let scenario = others.fold(scenario, |scenario, &property| scenario.allow(property));
+        let report = scenario.run(|database| new_client(workload, database)).unwrap();
+
+        if report.checks().iter().any(|check| check.found > check.allowed) {
+            println!("{report}\n{workload:?}\n");
+            let is_violation = report.checks().iter().any(Check::is_violation);
+            if is_violation { &mut violations } else { &mut excused }.push(seed);
+        }
+    }
+
+    println!("seeds {seeds:?}: violations {violations:?}, excused {excused:?}");
+    assert!(100 * violations.len() <= seeds.count(), "violations in the seeds {violations:?}");
+}
+
+/// Wraps a service in a timeout. Before some calls, which the workload picks, it also makes an
+/// extra call for the same key that gives up after `workload.impatience`.
+pub(super) fn with_callers(
+    workload: Workload,
+    time: Duration,
+    service: impl AsyncFn(Call) -> bool + 'static,
+) -> impl AsyncFn(Call) -> bool {
+    let service = Rc::new(service);
+    async move |call| {
+        if workload.follows_impatient_caller(call) {
+            let service = Rc::clone(&service);
+            spawn_local(async move { timeout(workload.impatience, service(call)).await });
+            yield_now().await;
+        }
+        timeout(time, service(call)).await == Ok(true)
+    }
+}
+
+fn draw(seed: u64) -> (Workload, Scenario) {
     let random = &mut Random::seeded(Random::seeded(!seed).next_u64());
 
     let (least, most) = one_of(random, &[(0.2, 3.0), (3.0, 30.0), (30.0, 300.0), (30.0, 300.0)]);
@@ -81,7 +138,6 @@ pub(super) fn draw(seed: u64) -> (Workload, Scenario) {
         impatience: service_time.mul_f64(log_uniform(random, 0.1, 1.0)),
         ttl: Duration::from_secs(one_of(random, &[1, 2, 10, 60, 600])),
         mode: one_of(random, &[Mode::Plain, Mode::Plain, Mode::Refresh, Mode::StaleIfError]),
-        has_deadline: one_of(random, &[true, true, false]),
     };
 
     // In half of the scenarios, give the database only enough capacity for the cache misses, but at

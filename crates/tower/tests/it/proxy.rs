@@ -1,4 +1,5 @@
-//! Runs real proxies on free ports. The tests of `examples/shop` use this file, too.
+//! Runs real proxies on free ports. The tests of `examples/shop` and the gateway use this file,
+//! too.
 
 #![allow(dead_code, reason = "each user of this file needs only some of the proxies")]
 

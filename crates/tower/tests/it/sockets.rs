@@ -1,14 +1,11 @@
-//! The rate limit, timeout, cache, and bulkhead layers together, with real connections and clients
-//! that disconnect at any time.
+//! The rate limit, timeout, and bulkhead layers together, with real connections and clients that
+//! disconnect at any time.
 
 use std::convert::Infallible;
 use std::net::SocketAddr;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use axum::body::{Body, Bytes};
-use axum::http::header::CACHE_CONTROL;
 use axum::routing::{any, get, post};
 use axum::{Router, http};
 use futures_util::future::join_all;
@@ -27,51 +24,43 @@ use tower_http::limit::RequestBodyLimitLayer;
 use tower_http::trace::TraceLayer;
 use voussoir_breaker::Bulkhead;
 use voussoir_ratelimit::{RateLimiter, TokenBucket};
-use voussoir_tower::{BulkheadLayer, CacheLayer, TimeoutLayer};
+use voussoir_tower::{BulkheadLayer, TimeoutLayer};
 
 use crate::support::serve;
 
 const PERMITS: u32 = 50;
 const LIMIT: u32 = 10_000;
 
-/// A test service behind four of our server layers, and four from tower-http.
+/// A test service behind three of our server layers, and four from tower-http.
 struct Service {
     app: Router,
     bulkhead: Bulkhead,
     limiter: RateLimiter,
-    prices: Arc<AtomicUsize>,
 }
 
 impl Service {
     fn new() -> Self {
         let bulkhead = Bulkhead::builder(PERMITS).queue(1_000, Duration::MAX).build();
         let limiter = RateLimiter::new(TokenBucket::per_day(1).burst(LIMIT));
-        let prices = Arc::new(AtomicUsize::new(0));
-        let count = Arc::clone(&prices);
-        let price = move || async move {
-            let number = count.fetch_add(1, Ordering::Relaxed);
-            ([(CACHE_CONTROL, "max-age=60")], format!("price {number} {}", "x".repeat(1_000)))
-        };
         let slow = || async {
             sleep(Duration::from_millis(20)).await;
             "slow"
         };
 
         let app = Router::new()
-            .route("/prices", get(price))
+            .route("/prices", get("x".repeat(1_008)))
             .route("/slow", get(slow))
             .route("/upload", post(|body: Bytes| async move { body.len().to_string() }))
             .route("/download", get(download))
             .route("/echo", any(echo))
             .layer(BulkheadLayer::new(bulkhead.clone()))
-            .layer(CacheLayer::new(1 << 20))
             .layer(TimeoutLayer::new(Duration::from_secs(60)))
             .layer(crate::support::limit_all(limiter.clone()))
             .layer(RequestBodyLimitLayer::new(1 << 20))
             .layer(CompressionLayer::new())
             .layer(CorsLayer::permissive())
             .layer(TraceLayer::new_for_http());
-        Self { app, bulkhead, limiter, prices }
+        Self { app, bulkhead, limiter }
     }
 
     /// Returns how many requests the limiter has counted.
@@ -200,7 +189,7 @@ async fn client_disconnects_do_not_leak_bulkhead_permits() {
     let address = serve(service.app.clone()).await;
     let requests = [
         "GET /slow HTTP/1.1\r\nhost: a\r\n\r\n",
-        "GET /prices HTTP/1.1\r\nhost: a\r\ncache-control: no-cache\r\n\r\n",
+        "GET /prices HTTP/1.1\r\nhost: a\r\n\r\n",
         "GET /download HTTP/1.1\r\nhost: a\r\n\r\n",
         "POST /upload HTTP/1.1\r\nhost: a\r\ncontent-length: 1000\r\n\r\n123",
         "POST /upload HTTP/1.1\r\nhost: a\r\ntransfer-encoding: chunked\r\n\r\n3\r\n12",
@@ -233,13 +222,10 @@ async fn the_rate_limiter_counts_each_http2_stream_once_and_reset_streams_leak_n
     let slow = join_all((0..300).map(|_| send("/slow"))).await;
     assert!(slow.iter().all(|length| *length == 4));
 
-    // Fill the cache first. The cache layer does not merge concurrent requests for a URL that it
-    // has not seen yet, so all 300 could otherwise reach the handler.
-    send("/prices").await;
     let prices = join_all((0..300).map(|_| send("/prices"))).await;
     assert!(prices.iter().all(|length| *length == 1_008));
     assert_eq!(send("/download").await, 4 << 20);
-    assert_eq!((service.counted(), service.prices.load(Ordering::Relaxed)), (602, 1));
+    assert_eq!(service.counted(), 601);
 
     let paths = ["/slow", "/download", "/prices"];
     let resets = (0..300_usize).map(|index| {

@@ -1,3 +1,14 @@
+//! The response cache in a whole gateway. `src/cache/tests` has the tests in paused time.
+
+mod http_cache_tests;
+mod poisoning;
+mod proxies;
+#[path = "../../../../crates/tower/tests/it/proxy.rs"]
+mod proxy;
+#[expect(dead_code, reason = "only the library's tests need all of its methods")]
+#[path = "../../../../crates/tower/tests/it/server/search/raw_request.rs"]
+mod raw_request;
+
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use futures_util::future::join_all;
@@ -85,6 +96,17 @@ async fn a_token_header_added_by_the_route_does_not_disable_caching() {
     for _ in 0..2 {
         assert_eq!(get(&gateway, "/").await.body, "1");
     }
+}
+
+#[tokio::test]
+async fn cache_hits_count_toward_the_rate_limit() {
+    let server = counting_server().await;
+    let gateway = gateway("[[route]]\ncache = true\nlimit.rate = '3/h'", &[server.address]).await;
+
+    for status in [200, 200, 200, 429] {
+        assert_eq!(get(&gateway, "/").await.status, status);
+    }
+    assert_eq!(server.requests(), 1);
 }
 
 #[tokio::test]

@@ -304,3 +304,8 @@ pub(crate) async fn until(
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
 }
+
+/// Returns one of the options at random.
+pub(crate) fn one_of<T, const N: usize>(random: &mut fastrand::Rng, options: [T; N]) -> T {
+    random.choice(options).unwrap()
+}

@@ -1,4 +1,5 @@
 //! Raw HTTP requests in many of the forms that a client can send, including some that HTTP forbids.
+//! The gateway's tests use this file, too.
 
 use std::fmt::{self, Write};
 use std::net::SocketAddr;

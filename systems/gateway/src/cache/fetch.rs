@@ -1,0 +1,308 @@
+//! A fetch is one call from the cache to the service. This module stores the response, and notifies
+//! the requests that wait for it.
+//!
+//! A fetch runs in the task of its request. It moves to a background task only if it must outlive
+//! that request, because the client has disconnected or received a stale response.
+
+use std::future::poll_fn;
+use std::pin::pin;
+use std::sync::Arc;
+use std::thread;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use http::header::{CACHE_CONTROL, IF_MODIFIED_SINCE, IF_NONE_MATCH, PRAGMA};
+use http::{Request, Response, StatusCode};
+use http_body::Body;
+use tokio::runtime::Handle;
+use tokio::task::coop::consume_budget;
+use tokio::time::timeout;
+use tower::Service;
+use tower::util::Oneshot;
+use tracing::Instrument;
+use voussoir::time::{Clock, Nanos};
+
+use super::ResponseResult;
+use super::body::CachedBody;
+use super::flights::Member;
+use super::miss::Miss;
+use super::rules::{check_conditions, is_about_page, is_known_to};
+use super::stored::StoredResponse;
+
+/// The minimum timeout for a background fetch whose request has no deadline. Such a fetch needs a
+/// timeout because no client can cancel it, so if it hung, it could hold a bulkhead permit forever.
+const BACKGROUND_TIME: Duration = Duration::from_secs(10);
+
+/// How long the layer may read a response body into the cache while other requests wait for it. The
+/// time is short because without the cache, those requests would already have their headers.
+const BODY_TIME: Duration = Duration::from_secs(1);
+
+/// How often a slow fetch whose client has left checks that other requests still wait for it.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+pub(super) struct Fetch<B, E>
+where
+    B: Body<Data = Bytes, Error: Send> + Send + 'static,
+    E: Send + 'static,
+{
+    /// `None` once the call has ended or moved to the background.
+    call: Option<BoxFuture<'static, ResponseResult<B, E>>>,
+    /// `None` if no other request can wait for this fetch.
+    member: Option<Arc<Member>>,
+    clock: Clock,
+    sent: Nanos,
+    deadline: Option<Nanos>,
+    soft_timeout: Duration,
+    latency: Duration,
+}
+
+impl<B: Body<Data = Bytes, Error: Send> + Send, E: Send> Fetch<B, E> {
+    pub(super) fn new<S, A>(
+        miss: Miss,
+        member: Option<Member>,
+        service: S,
+        request: Request<A>,
+    ) -> Self
+    where
+        S: Service<Request<A>, Response = Response<B>, Error = E, Future: Send> + Send + 'static,
+        A: Send + 'static,
+    {
+        let member = member.map(Arc::new);
+        let clock = miss.layer.clock.clone();
+        let sent = clock.now();
+
+        Self {
+            member: member.clone(),
+            clock,
+            sent,
+            deadline: miss.deadline,
+            soft_timeout: miss.soft_timeout,
+            latency: miss.latency,
+            call: Some(Box::pin(call(miss, member, service, request))),
+        }
+    }
+
+    /// Waits for the answer of the service. After it has returned, it must not be called again.
+    pub(super) async fn answer(&mut self) -> ResponseResult<B, E> {
+        let answer = self.call.as_mut().expect("the fetch is running").await;
+        self.call = None;
+        answer
+    }
+
+    /// Continues the fetch in a background task, so that it can refresh the cache after its client
+    /// has received a stale response. A fetch that no other request can wait for (one without a
+    /// `member`) is canceled instead, so that hanging fetches do not pile up.
+    pub(super) fn continue_in_background(mut self) {
+        self.spawn(Nanos::MAX);
+    }
+
+    /// Moves the fetch to a task with a timeout. From `next_check` on, the task also ends if no
+    /// request waits for it, so that a client cannot pile up fetches by disconnecting.
+    fn spawn(&mut self, mut next_check: Nanos) {
+        let time = BACKGROUND_TIME
+            .max(self.latency.saturating_mul(4))
+            .max(self.soft_timeout.saturating_mul(2));
+        let end = self.deadline.unwrap_or(self.sent.saturating_add(time));
+
+        if let Some((call, member)) = self.call.take().zip(self.member.take())
+            && self.clock.now() < end
+            && let Ok(runtime) = Handle::try_current()
+        {
+            let clock = self.clock.clone();
+            let sent = self.sent;
+            let task = async move {
+                let mut read = pin!(read_into_cache(call));
+                let until = |check: Nanos| check.min(end).saturating_duration_since(clock.now());
+
+                while timeout(until(next_check), read.as_mut()).await.is_err() {
+                    if end <= next_check || !member.is_awaited() {
+                        tracing::debug!(
+                            time = ?clock.now().saturating_duration_since(sent),
+                            "canceled a background fetch for the cache, because it ran out of time"
+                        );
+                        break;
+                    }
+                    next_check = clock.now().saturating_add(CHECK_INTERVAL);
+                }
+            };
+            runtime.spawn(task.in_current_span());
+        }
+    }
+}
+
+impl<B: Body<Data = Bytes, Error: Send> + Send, E: Send> Drop for Fetch<B, E> {
+    /// If the client disconnects while other requests wait for this fetch, continues the fetch in
+    /// the background for a limited time. Otherwise, a series of impatient clients could each start
+    /// a fetch and cancel it, and the waiting requests would never get a response.
+    fn drop(&mut self) {
+        if self.call.is_none() || thread::panicking() {
+            return;
+        }
+
+        if self.member.as_ref().is_some_and(|member| member.is_awaited()) {
+            // Include the time for the body, or the fetch could be canceled in the middle of a slow
+            // body, and the next request would have to start over.
+            self.spawn(self.sent.saturating_add(self.soft_timeout).saturating_add(BODY_TIME));
+        }
+    }
+}
+
+/// Returns whether a stale response may replace this result (RFC 5861 §4).
+pub(super) fn is_outage<B, E>(result: &Result<Response<B>, E>) -> bool {
+    result.as_ref().map_or(true, |response| matches!(response.status().as_u16(), 500 | 502..=504))
+}
+
+/// Returns whether the service is failing or overloaded. Such a result does not tell us whether the
+/// URL's responses are normally cacheable.
+fn is_failure<B, E>(result: &Result<Response<B>, E>) -> bool {
+    result.as_ref().map_or(true, |response| matches!(response.status().as_u16(), 429 | 500 | 502..))
+}
+
+async fn call<S, A, B>(
+    mut miss: Miss,
+    member: Option<Arc<Member>>,
+    service: S,
+    mut request: Request<A>,
+) -> ResponseResult<B, S::Error>
+where
+    S: Service<Request<A>, Response = Response<B>>,
+    B: Body<Data = Bytes>,
+{
+    // Remove the client's cache directives. With `max-stale` or `only-if-cached`, a client could
+    // make a cache behind this one return an old response, or none at all.
+    let headers = request.headers_mut();
+    headers.remove(CACHE_CONTROL);
+    headers.remove(PRAGMA);
+
+    // If other requests may wait for this response, ask for the full body, because a 304 leaves
+    // nothing to store. Do not revalidate the old response either. The layers behind this one give
+    // a 304 other headers than the page, so merging the two makes a response that nobody has sent.
+    if member.is_some() {
+        headers.remove(IF_NONE_MATCH);
+        headers.remove(IF_MODIFIED_SINCE);
+    }
+    let is_conditional =
+        headers.contains_key(IF_NONE_MATCH) || headers.contains_key(IF_MODIFIED_SINCE);
+
+    miss.lookup.begin_fetch();
+    let sent = miss.layer.clock.now();
+    let mut unanswered = Unanswered { miss: Some(&miss), sent };
+    let result = Oneshot::new(service, request).await;
+
+    if is_failure(&result) {
+        miss.lookup.counters().failed_fetches.increment();
+        if let Some(member) = member {
+            member.fail(is_outage(&result));
+        }
+        return result.map(|response| response.map(CachedBody::from));
+    }
+
+    unanswered.miss = None;
+    drop(unanswered);
+
+    Ok(store(&miss, member.as_deref(), result?, sent, is_conditional).await)
+}
+
+/// Caches a response if it can be shared, and wakes the requests that wait for it. Both may happen
+/// later, when the returned body is read.
+async fn store<B: Body<Data = Bytes>>(
+    miss: &Miss,
+    member: Option<&Member>,
+    response: Response<B>,
+    sent: Nanos,
+    is_conditional: bool,
+) -> Response<CachedBody<B>> {
+    let Miss { layer, lookup, client, .. } = miss;
+    let call = sent..layer.clock.now();
+    let complete = || member.inspect(|member| member.complete(sent));
+
+    // If this request cannot store a response, it must not remove one either. Some routers answer
+    // every `HEAD` with status 404, which says nothing about the page.
+    if !miss.can_store() {
+        return response.map(CachedBody::from);
+    }
+
+    if response.status() == StatusCode::NOT_MODIFIED {
+        // If we were fetching for other requests too (`member`), we sent no conditional headers. A
+        // service that answers 304 anyway gives us nothing to store, so stop collapsing requests.
+        if member.is_some() {
+            lookup.stop_collapsing(layer.clock.now());
+        }
+        complete();
+        return response.map(CachedBody::from);
+    }
+
+    let new = StoredResponse::new(&response, call, layer.grace);
+    if new.is_none() && !is_about_page(response.status()) {
+        // An error such as 400 may concern only this client. Let waiting requests try next instead
+        // of marking the URL as uncacheable, so that one bad request cannot turn request collapsing
+        // off for everybody.
+        if let Some(member) = member {
+            member.fail(false);
+        }
+        return response.map(CachedBody::from);
+    }
+
+    if new.is_none() {
+        lookup.stop_collapsing(layer.clock.now());
+    }
+
+    // Store the answer to a conditional request only if it is a success. A service that serves its
+    // error page from a file can turn that file's 304 into a 404 without a body.
+    let is_whole = !is_conditional || response.status().is_success();
+    let insertion = lookup.replace(client, response.status(), new).filter(|_| is_whole);
+    let is_known = member.is_some() && is_known_to(client, &response);
+    let (head, body) = response.into_parts();
+    let mut body = CachedBody::copied(body, insertion);
+
+    // If other requests wait for this response, read the body into the cache now, so that they do
+    // not depend on how fast this client reads. Do the same if this client needs only a 304.
+    if body.is_being_copied() && (is_known || member.is_some_and(Member::is_awaited)) {
+        let time_left = miss.deadline.map_or(Duration::MAX, |deadline| miss.until(deadline));
+        body = body.read_ahead(BODY_TIME.min(time_left / 2), lookup.budget()).await;
+    } else if body.is_being_copied() {
+        return Response::from_parts(head, body);
+    }
+
+    if let Some(member) = member {
+        if body.has_failed() {
+            member.fail(true);
+        } else if !body.was_stored() {
+            lookup.stop_collapsing(layer.clock.now());
+        }
+    }
+    complete();
+
+    if is_known && body.was_stored() {
+        let response = check_conditions(Response::from_parts(head, Bytes::new()), client);
+        return response.map(CachedBody::stored);
+    }
+    Response::from_parts(head, body)
+}
+
+/// A guard that calls `Lookup::note_timeout` if a fetch outlasts the soft timeout, and then fails
+/// or is canceled.
+struct Unanswered<'a> {
+    miss: Option<&'a Miss>,
+    sent: Nanos,
+}
+
+impl Drop for Unanswered<'_> {
+    fn drop(&mut self) {
+        if let Some(miss) = self.miss
+            && miss.until(self.sent.saturating_add(miss.soft_timeout)).is_zero()
+        {
+            miss.lookup.note_timeout(miss.layer.clock.now());
+        }
+    }
+}
+
+async fn read_into_cache<B: Body<Data = Bytes>, E>(call: BoxFuture<'static, ResponseResult<B, E>>) {
+    let Ok(response) = call.await else { return };
+    let mut body = pin!(response.into_body());
+    while body.is_being_copied() {
+        poll_fn(|context| body.as_mut().poll_frame(context)).await;
+        consume_budget().await;
+    }
+}

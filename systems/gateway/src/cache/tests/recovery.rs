@@ -1,0 +1,146 @@
+//! Recovery after a database pause. A cached page gets 200 requests per second, but its database
+//! can serve only 40.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::body::Body;
+use fastrand::Rng;
+use futures_util::FutureExt;
+use http::Request;
+use http_body_util::BodyExt;
+use tokio::sync::Semaphore;
+use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tower::{ServiceBuilder, ServiceExt, service_fn};
+use voussoir::breaker::Bulkhead;
+use voussoir::tower::{BulkheadLayer, TimeoutLayer};
+
+use super::origin::{Reply, reply};
+use crate::cache::CacheLayer;
+
+const SECOND: Duration = Duration::from_secs(1);
+const TIMEOUT: Duration = Duration::from_secs(5);
+
+#[derive(Clone, Copy, Debug)]
+struct Scene {
+    max_age: u32,
+    bulkhead: u32,
+    pause_begins: Duration,
+    pause: Duration,
+    /// Whether a `TimeoutLayer` gives each request a deadline that the cache can see. Otherwise,
+    /// only the client has a timeout.
+    has_deadline: bool,
+    /// Whether the database executes the queries of requests that have timed out.
+    finishes_canceled: bool,
+    /// The status and the headers of the responses during the 10 s before the pause.
+    maintenance: Option<(u16, &'static str)>,
+}
+
+const SHORT_PAUSE: Scene = Scene {
+    max_age: 2,
+    bulkhead: 100,
+    pause_begins: Duration::from_secs(20),
+    pause: Duration::from_secs(5),
+    has_deadline: true,
+    finishes_canceled: false,
+    maintenance: None,
+};
+
+const LONG_PAUSE: Scene =
+    Scene { max_age: 10, bulkhead: 1_000_000, pause: Duration::from_secs(15), ..SHORT_PAUSE };
+
+/// Returns the time from the end of the pause to the last failed request.
+async fn time_to_recover(layer: CacheLayer, scene: Scene) -> Duration {
+    let start = Instant::now();
+    let pause = start + scene.pause_begins..start + scene.pause_begins + scene.pause;
+    let end_of_pause = pause.end;
+
+    let pool = Arc::new(Semaphore::new(8));
+    let handler = service_fn(move |_: Request<Body>| {
+        let pool = Arc::clone(&pool);
+        let pause = pause.clone();
+        let is_before_pause = (pause.start - 10 * SECOND..pause.start).contains(&Instant::now());
+        let query = async move {
+            let _connection = pool.acquire().await;
+            if pause.contains(&Instant::now()) {
+                sleep_until(pause.end).await;
+            }
+            sleep(SECOND / 5).await;
+        };
+        async move {
+            if let Some((status, headers)) = scene.maintenance.filter(|_| is_before_pause) {
+                return Ok(reply(status, headers, "back soon"));
+            }
+            if scene.finishes_canceled {
+                tokio::spawn(query).await.unwrap();
+            } else {
+                query.await;
+            }
+            Reply::Ok(reply(200, &format!("cache-control: max-age={}", scene.max_age), "page"))
+        }
+    });
+    let app = ServiceBuilder::new()
+        .option_layer(scene.has_deadline.then(|| TimeoutLayer::new(TIMEOUT)))
+        .layer(layer)
+        .layer(BulkheadLayer::new(Bulkhead::builder(scene.bulkhead).build()))
+        .service(handler);
+
+    let mut random = Rng::with_seed(0);
+    let mut arrival = start;
+    let mut requests = Vec::new();
+    while arrival < end_of_pause + 20 * SECOND {
+        sleep_until(arrival).await;
+        let response = timeout(TIMEOUT, app.clone().oneshot(Request::new(Body::empty())).boxed());
+        requests.push(tokio::spawn(async move {
+            let Ok(Ok(response)) = response.await else { return Some(Instant::now()) };
+            let has_failed = response.status() != 200;
+            response.into_body().collect().await.unwrap();
+            has_failed.then(Instant::now)
+        }));
+        arrival += SECOND.mul_f64(-(1.0 - random.f64()).ln() / 200.0);
+    }
+
+    let mut last_failure = end_of_pause;
+    for request in requests {
+        last_failure = request.await.unwrap().map_or(last_failure, |at| at.max(last_failure));
+    }
+    last_failure - end_of_pause
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_service_recovers_within_15_seconds_after_a_database_pause() {
+    for scene in [SHORT_PAUSE, LONG_PAUSE] {
+        for scene in [
+            scene,
+            Scene { has_deadline: false, finishes_canceled: true, ..scene },
+            Scene { pause_begins: Duration::ZERO, ..scene },
+        ] {
+            let time = time_to_recover(CacheLayer::new(1 << 20), scene).await;
+            println!("{time:?} for {scene:?}");
+            assert!(time < 15 * SECOND, "{time:?} for {scene:?}");
+        }
+    }
+}
+
+/// A control for the test above. It shows that the database pauses really overload the service. If
+/// the pauses were harmless, the test above would prove nothing.
+#[tokio::test(start_paused = true)]
+async fn without_request_collapsing_the_service_does_not_recover_from_a_database_pause() {
+    for scene in [SHORT_PAUSE, LONG_PAUSE] {
+        let time = time_to_recover(CacheLayer::new(1 << 20).max_wait(Duration::ZERO), scene).await;
+        assert!(time > 19 * SECOND, "{time:?} for {scene:?}");
+    }
+}
+
+/// These responses turn request collapsing off. If only a stored response turned it on again, the
+/// overload would last forever.
+#[tokio::test(start_paused = true)]
+async fn the_service_recovers_after_uncacheable_responses() {
+    let always_stale = "cache-control: max-age=0, stale-if-error=1";
+
+    for maintenance in [(404, ""), (307, "location: /maintenance"), (200, always_stale)] {
+        let scene = Scene { maintenance: Some(maintenance), ..LONG_PAUSE };
+        let time = time_to_recover(CacheLayer::new(1 << 20), scene).await;
+        assert!(time < 15 * SECOND, "{time:?} for {scene:?}");
+    }
+}
