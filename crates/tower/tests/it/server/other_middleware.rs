@@ -1,5 +1,5 @@
-//! Checks the `order` page with models of popular layers, and shows what goes wrong in another
-//! order. `examples/shop` has the real layers.
+//! Checks the order on `IdempotencyLayer`'s page with models of popular layers, and shows what goes
+//! wrong in another order. `examples/shop` has the real layers.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering::SeqCst};
