@@ -20,8 +20,7 @@ use super::store::{Budget, Insertion};
 const FRAME_BYTES: usize = 64 << 10;
 
 pin_project! {
-    /// The response body that a [`CacheLayer`](crate::CacheLayer) returns. Its data comes from
-    /// either the cache or the service.
+    /// A response body whose data comes from either the cache or the service.
     pub(crate) struct CachedBody<B: Body> {
         // The data that comes first: all of a stored body, or the part that was read ahead.
         data: Bytes,
@@ -33,7 +32,7 @@ pin_project! {
     }
 }
 
-/// The remainder of a body whose beginning the layer has read ahead of its client.
+/// The remainder of a body whose beginning the cache has read ahead of its client.
 struct Rest<B: Body> {
     /// The error or the trailers that have ended the reading.
     last: Option<Result<Frame<Bytes>, B::Error>>,

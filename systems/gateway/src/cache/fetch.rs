@@ -17,11 +17,10 @@ use http::{Request, Response, StatusCode};
 use http_body::Body;
 use tokio::runtime::Handle;
 use tokio::task::coop::consume_budget;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout_at};
 use tower::Service;
 use tower::util::Oneshot;
 use tracing::Instrument;
-use voussoir::time::{Clock, Nanos};
 
 use super::ResponseResult;
 use super::body::CachedBody;
@@ -29,35 +28,33 @@ use super::flights::Member;
 use super::miss::Miss;
 use super::rules::{check_conditions, is_about_page, is_known_to};
 use super::stored::StoredResponse;
+use crate::protocol::problem::Problem;
 
-/// The minimum timeout for a background fetch whose request has no deadline. Such a fetch needs a
-/// timeout because no client can cancel it, so if it hung, it could hold a bulkhead permit forever.
+/// The minimum timeout for a background fetch. Such a fetch needs a timeout because no client can
+/// cancel it, so if it hung, it could hold a bulkhead permit forever.
 const BACKGROUND_TIME: Duration = Duration::from_secs(10);
 
-/// How long the layer may read a response body into the cache while other requests wait for it. The
+/// How long a fetch may read its response body into the cache while other requests wait for it. The
 /// time is short because without the cache, those requests would already have their headers.
 const BODY_TIME: Duration = Duration::from_secs(1);
 
-/// How often a slow fetch whose client has left checks that other requests still wait for it.
+/// How often a slow fetch whose client has disconnected checks that requests still wait for it.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-pub(super) struct Fetch<B, E>
+pub(super) struct Fetch<B>
 where
     B: Body<Data = Bytes, Error: Send> + Send + 'static,
-    E: Send + 'static,
 {
     /// `None` once the call has ended or moved to the background.
-    call: Option<BoxFuture<'static, ResponseResult<B, E>>>,
+    call: Option<BoxFuture<'static, ResponseResult<B>>>,
     /// `None` if no other request can wait for this fetch.
     member: Option<Arc<Member>>,
-    clock: Clock,
-    sent: Nanos,
-    deadline: Option<Nanos>,
+    sent: Instant,
     soft_timeout: Duration,
     latency: Duration,
 }
 
-impl<B: Body<Data = Bytes, Error: Send> + Send, E: Send> Fetch<B, E> {
+impl<B: Body<Data = Bytes, Error: Send> + Send> Fetch<B> {
     pub(super) fn new<S, A>(
         miss: Miss,
         member: Option<Member>,
@@ -65,18 +62,16 @@ impl<B: Body<Data = Bytes, Error: Send> + Send, E: Send> Fetch<B, E> {
         request: Request<A>,
     ) -> Self
     where
-        S: Service<Request<A>, Response = Response<B>, Error = E, Future: Send> + Send + 'static,
+        S: Service<Request<A>, Response = Response<B>, Error = Problem, Future: Send>,
+        S: Send + 'static,
         A: Send + 'static,
     {
         let member = member.map(Arc::new);
-        let clock = miss.layer.clock.clone();
-        let sent = clock.now();
+        let sent = Instant::now();
 
         Self {
             member: member.clone(),
-            clock,
             sent,
-            deadline: miss.deadline,
             soft_timeout: miss.soft_timeout,
             latency: miss.latency,
             call: Some(Box::pin(call(miss, member, service, request))),
@@ -84,7 +79,7 @@ impl<B: Body<Data = Bytes, Error: Send> + Send, E: Send> Fetch<B, E> {
     }
 
     /// Waits for the answer of the service. After it has returned, it must not be called again.
-    pub(super) async fn answer(&mut self) -> ResponseResult<B, E> {
+    pub(super) async fn answer(&mut self) -> ResponseResult<B> {
         let answer = self.call.as_mut().expect("the fetch is running").await;
         self.call = None;
         answer
@@ -94,36 +89,32 @@ impl<B: Body<Data = Bytes, Error: Send> + Send, E: Send> Fetch<B, E> {
     /// has received a stale response. A fetch that no other request can wait for (one without a
     /// `member`) is canceled instead, so that hanging fetches do not pile up.
     pub(super) fn continue_in_background(mut self) {
-        self.spawn(Nanos::MAX);
+        self.spawn(None);
     }
 
-    /// Moves the fetch to a task with a timeout. From `next_check` on, the task also ends if no
+    /// Moves the fetch to a task with a timeout. From `first_check` on, the task also ends if no
     /// request waits for it, so that a client cannot pile up fetches by disconnecting.
-    fn spawn(&mut self, mut next_check: Nanos) {
-        let time = BACKGROUND_TIME
-            .max(self.latency.saturating_mul(4))
-            .max(self.soft_timeout.saturating_mul(2));
-        let end = self.deadline.unwrap_or(self.sent.saturating_add(time));
+    fn spawn(&mut self, first_check: Option<Instant>) {
+        let end = self.sent + BACKGROUND_TIME.max(self.latency.saturating_mul(4));
+        let mut next_check = first_check.unwrap_or(end);
 
         if let Some((call, member)) = self.call.take().zip(self.member.take())
-            && self.clock.now() < end
+            && Instant::now() < end
             && let Ok(runtime) = Handle::try_current()
         {
-            let clock = self.clock.clone();
             let sent = self.sent;
             let task = async move {
                 let mut read = pin!(read_into_cache(call));
-                let until = |check: Nanos| check.min(end).saturating_duration_since(clock.now());
 
-                while timeout(until(next_check), read.as_mut()).await.is_err() {
+                while timeout_at(next_check.min(end), read.as_mut()).await.is_err() {
                     if end <= next_check || !member.is_awaited() {
                         tracing::debug!(
-                            time = ?clock.now().saturating_duration_since(sent),
+                            time = ?sent.elapsed(),
                             "canceled a background fetch for the cache, because it ran out of time"
                         );
                         break;
                     }
-                    next_check = clock.now().saturating_add(CHECK_INTERVAL);
+                    next_check = Instant::now() + CHECK_INTERVAL;
                 }
             };
             runtime.spawn(task.in_current_span());
@@ -131,7 +122,7 @@ impl<B: Body<Data = Bytes, Error: Send> + Send, E: Send> Fetch<B, E> {
     }
 }
 
-impl<B: Body<Data = Bytes, Error: Send> + Send, E: Send> Drop for Fetch<B, E> {
+impl<B: Body<Data = Bytes, Error: Send> + Send> Drop for Fetch<B> {
     /// If the client disconnects while other requests wait for this fetch, continues the fetch in
     /// the background for a limited time. Otherwise, a series of impatient clients could each start
     /// a fetch and cancel it, and the waiting requests would never get a response.
@@ -143,19 +134,19 @@ impl<B: Body<Data = Bytes, Error: Send> + Send, E: Send> Drop for Fetch<B, E> {
         if self.member.as_ref().is_some_and(|member| member.is_awaited()) {
             // Include the time for the body, or the fetch could be canceled in the middle of a slow
             // body, and the next request would have to start over.
-            self.spawn(self.sent.saturating_add(self.soft_timeout).saturating_add(BODY_TIME));
+            self.spawn(Some(self.sent + self.soft_timeout + BODY_TIME));
         }
     }
 }
 
 /// Returns whether a stale response may replace this result (RFC 5861 §4).
-pub(super) fn is_outage<B, E>(result: &Result<Response<B>, E>) -> bool {
+pub(super) fn is_outage<B>(result: &Result<Response<B>, Problem>) -> bool {
     result.as_ref().map_or(true, |response| matches!(response.status().as_u16(), 500 | 502..=504))
 }
 
 /// Returns whether the service is failing or overloaded. Such a result does not tell us whether the
 /// URL's responses are normally cacheable.
-fn is_failure<B, E>(result: &Result<Response<B>, E>) -> bool {
+fn is_failure<B>(result: &Result<Response<B>, Problem>) -> bool {
     result.as_ref().map_or(true, |response| matches!(response.status().as_u16(), 429 | 500 | 502..))
 }
 
@@ -164,9 +155,9 @@ async fn call<S, A, B>(
     member: Option<Arc<Member>>,
     service: S,
     mut request: Request<A>,
-) -> ResponseResult<B, S::Error>
+) -> ResponseResult<B>
 where
-    S: Service<Request<A>, Response = Response<B>>,
+    S: Service<Request<A>, Response = Response<B>, Error = Problem>,
     B: Body<Data = Bytes>,
 {
     // Remove the client's cache directives. With `max-stale` or `only-if-cached`, a client could
@@ -176,7 +167,7 @@ where
     headers.remove(PRAGMA);
 
     // If other requests may wait for this response, ask for the full body, because a 304 leaves
-    // nothing to store. Do not revalidate the old response either. The layers behind this one give
+    // nothing to store. Do not revalidate the old response either. A server's middleware can give
     // a 304 other headers than the page, so merging the two makes a response that nobody has sent.
     if member.is_some() {
         headers.remove(IF_NONE_MATCH);
@@ -186,12 +177,11 @@ where
         headers.contains_key(IF_NONE_MATCH) || headers.contains_key(IF_MODIFIED_SINCE);
 
     miss.lookup.begin_fetch();
-    let sent = miss.layer.clock.now();
+    let sent = Instant::now();
     let mut unanswered = Unanswered { miss: Some(&miss), sent };
     let result = Oneshot::new(service, request).await;
 
     if is_failure(&result) {
-        miss.lookup.counters().failed_fetches.increment();
         if let Some(member) = member {
             member.fail(is_outage(&result));
         }
@@ -210,11 +200,11 @@ async fn store<B: Body<Data = Bytes>>(
     miss: &Miss,
     member: Option<&Member>,
     response: Response<B>,
-    sent: Nanos,
+    sent: Instant,
     is_conditional: bool,
 ) -> Response<CachedBody<B>> {
-    let Miss { layer, lookup, client, .. } = miss;
-    let call = sent..layer.clock.now();
+    let Miss { lookup, client, .. } = miss;
+    let call = sent..Instant::now();
     let complete = || member.inspect(|member| member.complete(sent));
 
     // If this request cannot store a response, it must not remove one either. Some routers answer
@@ -227,13 +217,13 @@ async fn store<B: Body<Data = Bytes>>(
         // If we were fetching for other requests too (`member`), we sent no conditional headers. A
         // service that answers 304 anyway gives us nothing to store, so stop collapsing requests.
         if member.is_some() {
-            lookup.stop_collapsing(layer.clock.now());
+            lookup.stop_collapsing(Instant::now());
         }
         complete();
         return response.map(CachedBody::from);
     }
 
-    let new = StoredResponse::new(&response, call, layer.grace);
+    let new = StoredResponse::new(&response, call);
     if new.is_none() && !is_about_page(response.status()) {
         // An error such as 400 may concern only this client. Let waiting requests try next instead
         // of marking the URL as uncacheable, so that one bad request cannot turn request collapsing
@@ -245,7 +235,7 @@ async fn store<B: Body<Data = Bytes>>(
     }
 
     if new.is_none() {
-        lookup.stop_collapsing(layer.clock.now());
+        lookup.stop_collapsing(Instant::now());
     }
 
     // Store the answer to a conditional request only if it is a success. A service that serves its
@@ -259,8 +249,7 @@ async fn store<B: Body<Data = Bytes>>(
     // If other requests wait for this response, read the body into the cache now, so that they do
     // not depend on how fast this client reads. Do the same if this client needs only a 304.
     if body.is_being_copied() && (is_known || member.is_some_and(Member::is_awaited)) {
-        let time_left = miss.deadline.map_or(Duration::MAX, |deadline| miss.until(deadline));
-        body = body.read_ahead(BODY_TIME.min(time_left / 2), lookup.budget()).await;
+        body = body.read_ahead(BODY_TIME, lookup.budget()).await;
     } else if body.is_being_copied() {
         return Response::from_parts(head, body);
     }
@@ -269,7 +258,7 @@ async fn store<B: Body<Data = Bytes>>(
         if body.has_failed() {
             member.fail(true);
         } else if !body.was_stored() {
-            lookup.stop_collapsing(layer.clock.now());
+            lookup.stop_collapsing(Instant::now());
         }
     }
     complete();
@@ -285,20 +274,20 @@ async fn store<B: Body<Data = Bytes>>(
 /// or is canceled.
 struct Unanswered<'a> {
     miss: Option<&'a Miss>,
-    sent: Nanos,
+    sent: Instant,
 }
 
 impl Drop for Unanswered<'_> {
     fn drop(&mut self) {
         if let Some(miss) = self.miss
-            && miss.until(self.sent.saturating_add(miss.soft_timeout)).is_zero()
+            && self.sent.elapsed() >= miss.soft_timeout
         {
-            miss.lookup.note_timeout(miss.layer.clock.now());
+            miss.lookup.note_timeout(Instant::now());
         }
     }
 }
 
-async fn read_into_cache<B: Body<Data = Bytes>, E>(call: BoxFuture<'static, ResponseResult<B, E>>) {
+async fn read_into_cache<B: Body<Data = Bytes>>(call: BoxFuture<'static, ResponseResult<B>>) {
     let Ok(response) = call.await else { return };
     let mut body = pin!(response.into_body());
     while body.is_being_copied() {

@@ -12,13 +12,13 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::sync::Notify;
+use tokio::time::Instant;
 use voussoir::breaker::Backoff;
-use voussoir::time::Nanos;
 
 use super::store::Key;
 
 /// While the fetches for a response hang, further fetches start at intervals that double up to this
-/// limit, so that the cache soon notices a recovery. A longer soft timeout replaces the limit.
+/// limit, so that the cache soon notices a recovery.
 const LONGEST_GAP: Duration = Duration::from_secs(4);
 
 /// The current `Flight` of each cache key that has one.
@@ -31,13 +31,13 @@ pub(super) struct Flights {
 /// The concurrent requests for one missing response. Some fetch it, and the others wait.
 struct Flight {
     /// The running fetches that requests can wait for, with the time at which each began.
-    fetches: BTreeMap<u64, Nanos>,
-    /// The waiting requests. The last one, which has the most time left, is the next to fetch. If
-    /// the oldest went first after an outage, it could time out before the service answers, and so
-    /// could each of its successors.
+    fetches: BTreeMap<Rank, Instant>,
+    /// The waiting requests. The last one, whose client probably has the most time left, is the
+    /// next to fetch. If the oldest went first after an outage, it could time out before the
+    /// service answers, and so could each of its successors.
     waiters: BTreeMap<Rank, Arc<Notify>>,
     /// When the flight began to wait for the service. Each completed fetch resets this time.
-    since: Nanos,
+    since: Instant,
     /// The number of fetches started so far, which sets the backoff before the next one. Each
     /// completed fetch restarts the count.
     attempts: u32,
@@ -46,8 +46,8 @@ struct Flight {
     is_outage: bool,
 }
 
-/// Orders waiters by their deadline, and then by their arrival.
-type Rank = (Nanos, u64);
+/// Orders requests by their arrival.
+type Rank = u64;
 
 /// The facts about a request that decide whether it waits for another request's fetch, or calls the
 /// service itself.
@@ -55,7 +55,7 @@ type Rank = (Nanos, u64);
 pub(super) struct Terms {
     pub(super) soft_timeout: Duration,
     /// The response to a fetch that began at this time or earlier is too old for the request.
-    pub(super) too_old: Option<Nanos>,
+    pub(super) too_old: Option<Instant>,
     /// Whether the response to this request can be stored for the others.
     pub(super) can_lead: bool,
 }
@@ -68,7 +68,7 @@ pub(super) enum NextStep {
     Completed,
     Wait {
         /// When the request may call the service itself, or `None` if it is not next in line.
-        until: Option<Nanos>,
+        until: Option<Instant>,
     },
 }
 
@@ -80,13 +80,12 @@ pub(super) struct Member {
     rank: Rank,
     wake: Arc<Notify>,
     /// When the flight began to wait for the service, which can be before this request joined.
-    pub(super) since: Nanos,
+    pub(super) since: Instant,
 }
 
 impl Flights {
-    pub(super) fn join(self: &Arc<Self>, key: Key, now: Nanos, deadline: Option<Nanos>) -> Member {
-        let latest = Nanos::from_nanos(u64::MAX);
-        let rank = (deadline.unwrap_or(latest), self.members.fetch_add(1, Relaxed));
+    pub(super) fn join(self: &Arc<Self>, key: Key, now: Instant) -> Member {
+        let rank = self.members.fetch_add(1, Relaxed);
         let wake = Arc::new(Notify::new());
 
         let mut flights = self.by_key.lock();
@@ -98,7 +97,7 @@ impl Flights {
 
     /// Wakes all waiters for `key` so that they look in the store again, because the service has
     /// answered the fetch that began at `sent`.
-    pub(super) fn complete(&self, key: &Key, sent: Nanos) {
+    pub(super) fn complete(&self, key: &Key, sent: Instant) {
         self.change(key, |flight| flight.complete(sent));
     }
 
@@ -117,7 +116,7 @@ impl Flights {
 }
 
 impl Member {
-    pub(super) fn turn(&self, now: Nanos, terms: Terms) -> NextStep {
+    pub(super) fn turn(&self, now: Instant, terms: Terms) -> NextStep {
         self.flights
             .change(&self.key, |flight| flight.turn(self.rank, now, terms))
             .unwrap_or(NextStep::Completed)
@@ -141,18 +140,18 @@ impl Member {
 
     /// Ends this request's fetch and wakes the waiters, because the service has responded. The
     /// response may or may not have been stored.
-    pub(super) fn complete(&self, sent: Nanos) {
+    pub(super) fn complete(&self, sent: Instant) {
         self.as_leader(|flight| flight.complete(sent));
     }
 
     /// Ends this request's fetch as failed. With `is_outage`, the waiters may use a stale response.
     pub(super) fn fail(&self, is_outage: bool) {
-        self.as_leader(|flight| flight.fail(self.rank.1, is_outage));
+        self.as_leader(|flight| flight.fail(self.rank, is_outage));
     }
 
     fn as_leader<T>(&self, change: impl FnOnce(&mut Flight) -> T) -> Option<T> {
         let if_leader =
-            |flight: &mut Flight| flight.fetches.contains_key(&self.rank.1).then(|| change(flight));
+            |flight: &mut Flight| flight.fetches.contains_key(&self.rank).then(|| change(flight));
         self.flights.change(&self.key, if_leader).flatten()
     }
 }
@@ -161,14 +160,14 @@ impl Drop for Member {
     fn drop(&mut self) {
         self.flights.change(&self.key, |flight| {
             flight.waiters.remove(&self.rank);
-            flight.fetches.remove(&self.rank.1);
+            flight.fetches.remove(&self.rank);
             flight.wake_next();
         });
     }
 }
 
 impl Flight {
-    fn new(since: Nanos) -> Self {
+    fn new(since: Instant) -> Self {
         Self {
             fetches: BTreeMap::new(),
             waiters: BTreeMap::new(),
@@ -179,7 +178,7 @@ impl Flight {
         }
     }
 
-    fn turn(&mut self, rank: Rank, now: Nanos, terms: Terms) -> NextStep {
+    fn turn(&mut self, rank: Rank, now: Instant, terms: Terms) -> NextStep {
         if !self.waiters.contains_key(&rank) {
             return NextStep::Completed;
         }
@@ -192,7 +191,7 @@ impl Flight {
 
         self.waiters.remove(&rank);
         if terms.can_lead {
-            self.fetches.insert(rank.1, now);
+            self.fetches.insert(rank, now);
             self.attempts = self.attempts.saturating_add(1);
             self.spare_turns = self.spare_turns.saturating_sub(1);
         }
@@ -203,7 +202,7 @@ impl Flight {
 
     /// Returns when the next waiter may start its own fetch instead of waiting for the running
     /// ones.
-    fn next_fetch(&self, now: Nanos, terms: Terms) -> Nanos {
+    fn next_fetch(&self, now: Instant, terms: Terms) -> Instant {
         let Some(&newest) = self.fetches.values().max() else { return now };
         if self.spare_turns > 0 || Some(newest) <= terms.too_old {
             return now;
@@ -211,12 +210,11 @@ impl Flight {
 
         // The backoff has no jitter, because this time is computed again whenever the next waiter
         // wakes up, and must come out the same.
-        let gaps =
-            Backoff::exponential(terms.soft_timeout).cap(LONGEST_GAP.max(terms.soft_timeout));
-        newest.saturating_add(gaps.delay(self.attempts))
+        let gaps = Backoff::exponential(terms.soft_timeout).cap(LONGEST_GAP);
+        newest + gaps.delay(self.attempts)
     }
 
-    fn complete(&mut self, sent: Nanos) {
+    fn complete(&mut self, sent: Instant) {
         let mut old = mem::replace(self, Self::new(sent));
         for waiter in old.waiters.into_values() {
             waiter.notify_one();
@@ -230,11 +228,11 @@ impl Flight {
         self.fetches = old.fetches;
     }
 
-    fn fail(&mut self, id: u64, is_outage: bool) {
+    fn fail(&mut self, rank: Rank, is_outage: bool) {
         // Let two waiters fetch for each failed fetch, so that in an outage, the waiters do not
         // have to fail one at a time. But if an earlier fetch is still running, keep waiting for
         // it: the service may have refused this fetch while it still serves the earlier one.
-        let began = self.fetches.remove(&id);
+        let began = self.fetches.remove(&rank);
         if self.fetches.values().all(|&other| Some(other) >= began) {
             self.spare_turns = (self.spare_turns + 2).min(self.waiters.len());
         }

@@ -4,12 +4,11 @@
 use http::header::{FORWARDED, HOST};
 use http::{HeaderMap, HeaderName, HeaderValue, Request, Uri};
 
-/// Returns the URL without its scheme, which servers do not always know.
+/// Returns the URL without its scheme. By now, the gateway has reduced the request's target to a
+/// path and a query, and has put the normalized host into a single `Host` header.
 pub(super) fn url<A>(request: &Request<A>) -> String {
-    let uri = request.uri();
-    let host = uri.authority().map_or_else(|| sent_host(request), |host| host.as_str().as_bytes());
-    let mut url = String::from_utf8_lossy(host).to_ascii_lowercase();
-    url.push_str(uri.path_and_query().map_or("/", |path| path.as_str()));
+    let mut url = String::from_utf8_lossy(sent_host(request)).into_owned();
+    url.push_str(request.uri().path_and_query().map_or("/", |path| path.as_str()));
     url
 }
 
@@ -57,21 +56,16 @@ fn join(path: &str, relative: &str) -> String {
     format!("/{}{query}", segments.join("/"))
 }
 
-/// Returns the part of the cache key that supplements the URL: the original request target, and the
-/// `Host` and proxy headers, all of which a service may use to choose the site and the page.
+/// Returns the part of the cache key that supplements the URL: the proxy headers, which a service
+/// may use to choose the site and the page.
 ///
-/// The target and `Host` are not normalized, because the service sees them as they are. If it does
-/// not recognize `SHOP.example`, or a request without `Host`, other clients must not get its 404.
+/// It also repeats the host and the path, because the URL does not show where the host ends, and
+/// has `/` for an empty path.
 pub(super) fn site<A>(request: &Request<A>) -> Vec<u8> {
     let headers = request.headers();
     let mut key = Vec::new();
-    push(&mut key, request.uri().scheme_str().unwrap_or("").as_bytes());
-    push(&mut key, request.uri().authority().map_or("", |host| host.as_str()).as_bytes());
+    push(&mut key, sent_host(request));
     push(&mut key, request.uri().path().as_bytes());
-
-    for line in headers.get_all(HOST) {
-        push(&mut key, line.as_bytes());
-    }
 
     for line in headers.get_all(FORWARDED) {
         key.push(END_OF_LIST);

@@ -5,20 +5,18 @@
 //! An invalidation only gives the URL a new number. Its responses, including those that are still
 //! in flight, can then no longer be found, and are evicted like all unused entries.
 
-use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use bytes::Bytes;
 use http::{HeaderMap, HeaderName, Request, StatusCode};
+use tokio::time::Instant;
 use voussoir::cache::Cache;
-use voussoir::time::Nanos;
 
 use super::flights::Flights;
 use super::key;
 use super::rules::is_about_page;
-use super::stats::{CacheLayerStats, Counters};
 use super::stored::{Forecast, StoredResponse};
 
 /// The measured overhead of an entry in bytes, not counting its key and its response.
@@ -40,7 +38,6 @@ pub(super) struct Store {
     /// The memory reserved for bodies that are being copied into the cache, or were read ahead.
     copied_bytes: AtomicU64,
     flights: Arc<Flights>,
-    pub(super) counters: Counters,
 }
 
 #[derive(Clone, PartialEq, Eq, Hash)]
@@ -65,7 +62,7 @@ enum Entry {
 enum History {
     Unknown,
     /// The last response could not be shared. Holds its time, to within a second.
-    Unshared(Nanos),
+    Unshared(Instant),
     /// The responses are assumed to be cacheable until the service answers.
     ProbablyShared,
     Shared(Arc<Forecast>),
@@ -73,7 +70,7 @@ enum History {
 
 impl History {
     /// Returns whether the history says nothing, or nothing recent, about the next response.
-    fn is_in_doubt(&self, now: Nanos) -> bool {
+    fn is_in_doubt(&self, now: Instant) -> bool {
         match self {
             Self::Unknown => true,
             Self::Unshared(time) => now.saturating_duration_since(*time) >= UNSHARED_FOR,
@@ -91,7 +88,6 @@ impl Store {
             requests: AtomicU64::new(0),
             copied_bytes: AtomicU64::new(0),
             flights: Arc::default(),
-            counters: Counters::default(),
         }
     }
 
@@ -107,6 +103,12 @@ impl Store {
         };
 
         lookup.renew(request.headers());
+
+        // Collapse the requests for a new URL, too, as Varnish does. If its first response cannot
+        // be stored, the requests that waited for it take twice as long, but later ones do not.
+        if matches!(lookup.history, History::Unknown) {
+            lookup.history = History::ProbablyShared;
+        }
         lookup
     }
 
@@ -116,18 +118,8 @@ impl Store {
             .update(Key::Url(url.into()), |old| old.map(|(_, entry)| (number, entry.clone())));
     }
 
-    pub(super) fn stats(&self) -> CacheLayerStats {
-        self.counters.get(self.entries.weight())
-    }
-
     fn next_number(&self) -> u64 {
         self.requests.fetch_add(1, Relaxed)
-    }
-}
-
-impl fmt::Debug for Store {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Store").field("entries", &self.entries).finish_non_exhaustive()
     }
 }
 
@@ -206,13 +198,8 @@ impl Lookup {
         &self.store.flights
     }
 
-    pub(super) fn counters(&self) -> &Counters {
-        &self.store.counters
-    }
-
     pub(super) fn begin_fetch(&mut self) {
         self.request = self.store.next_number();
-        self.counters().fetches.increment();
     }
 
     /// Prepares to store the service's response, and may remove the old one. `new` is `None` if the
@@ -245,29 +232,22 @@ impl Lookup {
 
     /// Lets the next requests call the service without waiting, until a response is stored again,
     /// or until `note_timeout`. Requests that find another stored variant are not affected.
-    pub(super) fn stop_collapsing(&self, now: Nanos) {
+    pub(super) fn stop_collapsing(&self, now: Instant) {
         if let Some(old) = &self.found {
             old.stop_collapsing();
         }
 
         // Renew the time only once per second, which spares most responses a write.
-        let recently = now.saturating_sub(Duration::from_secs(1));
-        if !matches!(self.history, History::Unshared(time) if time > recently) {
+        let is_recent = |time| now.saturating_duration_since(time) < Duration::from_secs(1);
+        if !matches!(self.history, History::Unshared(time) if is_recent(time)) {
             self.change_history(|_| History::Unshared(now));
-        }
-    }
-
-    /// Lets this request wait for others even if its URL's history is unknown.
-    pub(super) fn assume_shared(&mut self) {
-        if matches!(self.history, History::Unknown) {
-            self.history = History::ProbablyShared;
         }
     }
 
     /// Turns request collapsing on after a timeout, unless a recent response speaks against it.
     /// Without this, the URL's misses could keep the service so overloaded that no response ever
     /// arrives to be stored.
-    pub(super) fn note_timeout(&self, now: Nanos) {
+    pub(super) fn note_timeout(&self, now: Instant) {
         if self.history.is_in_doubt(now) {
             self.change_history(|history| {
                 if history.is_in_doubt(now) { History::ProbablyShared } else { history.clone() }

@@ -8,7 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::header::{AGE, CONTENT_LENGTH};
 use http::{HeaderMap, HeaderName, Response, StatusCode};
-use voussoir::time::Nanos;
+use tokio::time::Instant;
 
 use super::rules::{
     check_conditions, directive, initial_age, lifetime, seconds, shared_headers, values, varies_by,
@@ -24,7 +24,7 @@ pub(super) struct StoredResponse {
     pub(super) grace: Grace,
     lifetime: Duration,
     /// From when the request was sent to when the response headers arrived.
-    pub(super) call: Range<Nanos>,
+    pub(super) call: Range<Instant>,
     age_when_received: Duration,
     forecast: Forecast,
     /// Whether the service has since sent a response that could not be stored.
@@ -52,16 +52,12 @@ pub(super) struct Grace {
 impl StoredResponse {
     /// Copies the status and headers of a response. `call` is the time from the request to the
     /// response. Returns `None` if the response cannot be cached.
-    pub(super) fn new<B>(
-        response: &Response<B>,
-        call: Range<Nanos>,
-        default: Grace,
-    ) -> Option<Self> {
+    pub(super) fn new<B>(response: &Response<B>, call: Range<Instant>) -> Option<Self> {
         let headers = response.headers();
         let lifetime = lifetime(response)?;
         let latency = call.end.saturating_duration_since(call.start);
 
-        let grace = Grace::of(headers, lifetime, default);
+        let grace = Grace::of(headers);
         if lifetime.is_zero() && grace.while_revalidate.is_zero() && grace.if_error.is_zero() {
             return None;
         }
@@ -87,12 +83,12 @@ impl StoredResponse {
     }
 
     /// Returns whether the response is younger than its lifetime plus `grace`.
-    pub(super) fn is_usable(&self, now: Nanos, grace: Duration) -> bool {
+    pub(super) fn is_usable(&self, now: Instant, grace: Duration) -> bool {
         self.age(now) < self.lifetime.saturating_add(grace)
     }
 
     /// Returns the response for a client with these headers.
-    pub(super) fn response(&self, client: &HeaderMap, now: Nanos) -> Response<Bytes> {
+    pub(super) fn response(&self, client: &HeaderMap, now: Instant) -> Response<Bytes> {
         let mut response = self.to_response();
         response.headers_mut().insert(AGE, self.age(now).as_secs().into());
         check_conditions(response, client)
@@ -124,7 +120,7 @@ impl StoredResponse {
         size_of::<Self>() + self.forecast.bytes() + headers.sum::<usize>() + self.body.len()
     }
 
-    fn age(&self, now: Nanos) -> Duration {
+    fn age(&self, now: Instant) -> Duration {
         self.age_when_received + now.saturating_duration_since(self.call.end)
     }
 
@@ -137,22 +133,16 @@ impl StoredResponse {
 }
 
 impl Grace {
-    /// Returns how long a response with these headers may be served stale. `default` applies where
-    /// `Cache-Control` does not say.
-    fn of(headers: &HeaderMap, lifetime: Duration, mut default: Self) -> Self {
+    /// Returns how long a response with these headers may be served stale.
+    fn of(headers: &HeaderMap) -> Self {
         if ["must-revalidate", "s-maxage"].iter().any(|name| directive(headers, name).is_some()) {
             return Self::default();
         }
-        // The layer's `stale_while_revalidate` does not apply to a response with `max-age=0`. If it
-        // did, other clients would get that response even while the service is healthy.
-        if lifetime.is_zero() {
-            default.while_revalidate = Duration::ZERO;
-        }
 
-        let given = |name| directive(headers, name).and_then(seconds);
+        let given = |name| directive(headers, name).and_then(seconds).unwrap_or_default();
         Self {
-            while_revalidate: given("stale-while-revalidate").unwrap_or(default.while_revalidate),
-            if_error: given("stale-if-error").unwrap_or(default.if_error),
+            while_revalidate: given("stale-while-revalidate"),
+            if_error: given("stale-if-error"),
         }
     }
 }

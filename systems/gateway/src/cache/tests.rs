@@ -14,7 +14,6 @@ mod recovery;
 mod rules;
 mod scans;
 mod secrets;
-mod sharing;
 mod simulation;
 mod stale;
 mod validation;

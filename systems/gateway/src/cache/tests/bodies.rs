@@ -11,8 +11,7 @@ use http_body::{Body as _, Frame};
 use http_body_util::{BodyExt, StreamBody};
 use tokio::time::{Instant, sleep};
 
-use super::origin::{Origin, reply};
-use crate::cache::CacheLayer;
+use super::origin::{Origin, cache, reply};
 
 /// Returns an endless body that sends `tick` every 100 ms.
 fn ticks() -> Body {
@@ -56,11 +55,10 @@ async fn endless_bodies_are_not_buffered() {
 
 #[tokio::test(start_paused = true)]
 async fn large_bodies_are_passed_on_intact_but_not_stored() {
-    let layer = CacheLayer::new(1 << 20);
     let body = "0123456789".repeat(30_000);
     let expected = body.clone();
 
-    let origin = Origin::with_layer(layer, move |request, _| {
+    let origin = Origin::with_cache(cache(1 << 20), move |request, _| {
         let body = body.clone();
         async move {
             let chunks = body.as_bytes().chunks(7000).map(Bytes::copy_from_slice);

@@ -9,20 +9,23 @@ use futures_util::future::join_all;
 use http::Method;
 use tokio::time::{Instant, advance, sleep, timeout};
 
-use super::origin::{Origin, read, reply};
-use crate::cache::CacheLayer;
+use super::origin::{Origin, cache, read, reply};
+use crate::protocol::problem::Problem;
 
 const SECOND: Duration = Duration::from_secs(1);
 const URL: &str = "http://api.example/";
 
 #[tokio::test(start_paused = true)]
-async fn a_failing_or_hanging_first_request_for_a_url_does_not_affect_other_requests() {
-    for headers in ["cache-control: max-age=60", "cache-control: private"] {
+async fn a_failing_or_hanging_first_request_only_delays_the_others() {
+    // The others wait for the rest of the first second, and then for a new fetch. If its response
+    // is private, they need another second for their own.
+    for (headers, millis) in [("cache-control: max-age=60", 1500), ("cache-control: private", 2500)]
+    {
         for fault in ["error", "status", "hang", "panic"] {
             let origin = Origin::new(move |_, number| async move {
                 sleep(SECOND).await;
                 match (number, fault) {
-                    (1, "error") => Err("down"),
+                    (1, "error") => Err(Problem::ConnectFailed),
                     (1, "status") => Ok(reply(503, headers, "")),
                     (1, "hang") => pending().await,
                     (1, "panic") => panic!("intended"),
@@ -37,7 +40,7 @@ async fn a_failing_or_hanging_first_request_for_a_url_does_not_affect_other_requ
             let began = Instant::now();
             let others = join_all((0..100).map(|_| origin.get(""))).await;
             assert!(others.iter().all(|answer| answer.body == "page"), "{fault}");
-            assert_eq!(began.elapsed(), SECOND, "{fault}");
+            assert_eq!(began.elapsed().as_millis(), millis, "{fault}");
         }
     }
 }
@@ -87,28 +90,12 @@ async fn stalled_downloads_prevent_caching_of_large_responses_but_not_of_small_o
 }
 
 #[tokio::test(start_paused = true)]
-async fn requests_matching_bypass_if_skip_the_cache_but_a_put_still_invalidates_the_url() {
-    let layer =
-        CacheLayer::new(1 << 20).bypass_if(|request| request.headers.contains_key("x-api-key"));
-    let origin = Origin::with_layer(layer, |_, number| async move {
-        Ok(reply(200, "cache-control: max-age=60", number.to_string()))
-    });
-
-    for (headers, body) in [("x-api-key: a", "1"), ("", "2"), ("x-api-key: a", "3"), ("", "2")] {
-        assert_eq!(origin.get(headers).await.body, body);
-    }
-
-    origin.send(Method::PUT, URL, "x-api-key: a").await.unwrap();
-    assert_eq!(origin.get("").await.body, "5");
-}
-
-#[tokio::test(start_paused = true)]
 async fn request_cache_directives_do_not_bypass_a_cached_response_and_are_not_forwarded() {
     for directive in
         ["no-cache", "max-age=0", "max-stale", "min-fresh=99", "only-if-cached", "no-store"]
     {
         let origin = Origin::new(|request, number| async move {
-            assert!(request.headers().is_empty());
+            assert!(request.headers().keys().eq(["host"]));
             Ok(reply(200, "cache-control: max-age=60", number.to_string()))
         });
 
@@ -136,8 +123,6 @@ async fn a_response_to_forged_proxy_headers_is_not_served_to_requests_without_th
         "forwarded: for=ADDRESS;host=evil.example",
         "forwarded: for=a host=evil.example",
         "forwarded: for=ADDRESS",
-        "host: api.example | host: evil.example",
-        "host: évil.example",
         "x-forwarded-for: ADDRESS",
     ];
 
@@ -194,7 +179,7 @@ async fn a_slow_download_does_not_bring_a_deleted_page_back() {
 
 #[tokio::test(start_paused = true)]
 async fn head_requests_and_new_urls_do_not_evict_a_popular_response() {
-    let origin = Origin::with_layer(CacheLayer::new(1 << 20), |_, number| async move {
+    let origin = Origin::with_cache(cache(1 << 20), |_, number| async move {
         Ok(reply(200, "cache-control: max-age=60 | vary: accept", number.to_string()))
     });
 

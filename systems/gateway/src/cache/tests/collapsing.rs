@@ -16,8 +16,8 @@ use http_body::{Body as _, Frame};
 use http_body_util::{BodyExt, StreamBody};
 use tokio::time::{Instant, advance, sleep, timeout};
 
-use super::origin::{FullResponse, Origin, Reply, read, reply};
-use crate::cache::CacheLayer;
+use super::origin::{FullResponse, Origin, Reply, cache, read, reply};
+use crate::protocol::problem::Problem;
 
 const MS: Duration = Duration::from_millis(1);
 const SECOND: Duration = Duration::from_secs(1);
@@ -27,13 +27,12 @@ const PUBLIC: &str = "cache-control: max-age=60";
 /// Returns a service whose first response is in the cache, but has expired. Later responses come
 /// from `answer`, after a delay of 100 ms.
 async fn expired<F>(
-    layer: CacheLayer,
     answer: impl Fn(Request<Body>, usize) -> F + Clone + Send + Sync + 'static,
 ) -> Origin
 where
     F: Future<Output = Reply> + Send + 'static,
 {
-    let origin = Origin::with_layer(layer, move |request, number| {
+    let origin = Origin::with_cache(cache(1 << 20), move |request, number| {
         let answer = answer.clone();
         async move {
             sleep(100 * MS).await;
@@ -43,10 +42,6 @@ where
     origin.get("").await;
     advance(60 * SECOND).await;
     origin
-}
-
-fn layer() -> CacheLayer {
-    CacheLayer::new(1 << 20)
 }
 
 async fn numbered(_: Request<Body>, number: usize) -> Reply {
@@ -86,16 +81,15 @@ fn chunks(gap: Duration) -> Body {
 
 #[tokio::test(start_paused = true)]
 async fn concurrent_requests_share_one_fetch_after_expiry_or_invalidation() {
-    let origin = expired(layer(), numbered).await;
+    let origin = expired(numbered).await;
     for expected in ["2", "3"] {
         let (answers, time) = crowd(&origin).await;
         assert!(answers.iter().all(|answer| answer.body == expected));
         assert_eq!(time, 100 * MS);
-        origin.layer.invalidate("api.example/");
+        origin.invalidate("api.example/");
     }
 
-    let stats = origin.layer.stats();
-    assert_eq!((stats.misses, stats.collapsed, stats.fetches), (101, 98, 3));
+    assert_eq!(origin.calls(), 3);
 }
 
 #[tokio::test(start_paused = true)]
@@ -128,7 +122,7 @@ async fn an_unshareable_response_releases_all_waiters_and_stops_collapsing() {
         (200, PUBLIC, 100_000),
         (404, "", 1),
     ] {
-        let origin = expired(layer(), move |_, number| async move {
+        let origin = expired(move |_, number| async move {
             Ok(reply(status, headers, number.to_string() + &" ".repeat(length)))
         })
         .await;
@@ -148,7 +142,7 @@ async fn a_4xx_or_a_response_to_a_head_request_does_not_disable_request_collapsi
     for (method, status) in
         [(Method::GET, 400), (Method::GET, 403), (Method::HEAD, 405), (Method::HEAD, 200)]
     {
-        let origin = expired(layer(), move |request, number| async move {
+        let origin = expired(move |request, number| async move {
             if number == 2 { Ok(reply(status, "", "")) } else { numbered(request, number).await }
         })
         .await;
@@ -161,7 +155,7 @@ async fn a_4xx_or_a_response_to_a_head_request_does_not_disable_request_collapsi
 
 #[tokio::test(start_paused = true)]
 async fn concurrent_requests_that_all_get_403_are_not_fetched_one_at_a_time() {
-    let origin = expired(layer(), |_, _| async { Ok(reply(403, "", "")) }).await;
+    let origin = expired(|_, _| async { Ok(reply(403, "", "")) }).await;
 
     let (answers, time) = crowd(&origin).await;
     assert!(answers.iter().all(|answer| answer.status == 403));
@@ -173,9 +167,9 @@ async fn waiting_requests_take_over_from_a_fetch_that_fails_hangs_or_panics() {
     for (fault, expected_ms, calls) in
         [("error", 190, 4), ("status", 190, 4), ("panic", 190, 3), ("hang", 1090, 3)]
     {
-        let origin = expired(layer(), move |request, number| async move {
+        let origin = expired(move |request, number| async move {
             match (number, fault) {
-                (2, "error") => Err("down"),
+                (2, "error") => Err(Problem::ConnectFailed),
                 (2, "status") => Ok(reply(503, "", "")),
                 (2, "hang") => pending().await,
                 (2, "panic") => panic!("intended"),
@@ -193,32 +187,28 @@ async fn waiting_requests_take_over_from_a_fetch_that_fails_hangs_or_panics() {
 
 #[tokio::test(start_paused = true)]
 async fn waiting_requests_fetch_in_doubling_rounds_if_every_fetch_fails() {
-    let origin = expired(layer(), |_, _| async { Ok(reply(500, "", "")) }).await;
+    let origin = expired(|_, _| async { Ok(reply(500, "", "")) }).await;
     // The 50 requests fail in six rounds of 100 ms, because each round is twice as large as the one
     // before: 1 + 2 + 4 + 8 + 16, and then the remaining 19.
     assert_eq!(crowd(&origin).await.1, 600 * MS);
-    assert_eq!(origin.layer.stats().failed_fetches, 50);
+    assert_eq!(origin.calls(), 51);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_request_waits_for_a_shared_fetch_no_longer_than_max_wait() {
-    for (layer, bound) in [(layer(), 10 * SECOND), (layer().max_wait(2 * SECOND), 2 * SECOND)] {
-        let origin = expired(layer, |_, _| pending()).await;
-        let requests = crowd(&origin);
-        let count = async {
-            sleep(bound.saturating_sub(MS)).await;
-            assert!(origin.calls() <= 5, "{} calls", origin.calls());
-            sleep(2 * MS).await;
-            assert_eq!(origin.calls(), 51);
-        };
-        let _ = tokio::join!(timeout(2 * bound, requests), count);
-        assert!(origin.layer.stats().wait_timeouts >= 46);
-    }
+async fn a_request_waits_at_most_10_seconds_for_a_shared_fetch() {
+    let origin = expired(|_, _| pending()).await;
+    let count = async {
+        sleep(9999 * MS).await;
+        assert!(origin.calls() <= 5, "{} calls", origin.calls());
+        sleep(2 * MS).await;
+        assert_eq!(origin.calls(), 51);
+    };
+    let _ = tokio::join!(timeout(20 * SECOND, crowd(&origin)), count);
 }
 
 #[tokio::test(start_paused = true)]
 async fn the_fetch_outlives_a_client_that_disconnects() {
-    let origin = expired(layer(), numbered).await;
+    let origin = expired(numbered).await;
     let leader = lead(&origin).await;
     let disconnect = async {
         sleep(50 * MS).await;
@@ -232,7 +222,7 @@ async fn the_fetch_outlives_a_client_that_disconnects() {
 /// A new client arrives every 50 ms, and disconnects after 150 ms, in the middle of the body.
 #[tokio::test(start_paused = true)]
 async fn impatient_clients_do_not_starve_a_patient_one() {
-    let origin = expired(layer(), |_, _| async { Ok(reply(200, PUBLIC, chunks(200 * MS))) }).await;
+    let origin = expired(|_, _| async { Ok(reply(200, PUBLIC, chunks(200 * MS))) }).await;
     let impatient = async |number: u32| {
         sleep(number * 50 * MS).await;
         let _ = timeout(150 * MS, origin.get("")).await;
@@ -249,7 +239,7 @@ async fn impatient_clients_do_not_starve_a_patient_one() {
 /// The page slows down to 3 s. A new client arrives every 100 ms, and disconnects after 1 s.
 #[tokio::test(start_paused = true)]
 async fn impatient_clients_do_not_cancel_each_slow_fetch() {
-    let origin = expired(layer(), |_, _| async {
+    let origin = expired(|_, _| async {
         sleep(2900 * MS).await;
         Ok(reply(200, PUBLIC, "page"))
     })
@@ -272,7 +262,7 @@ async fn impatient_clients_do_not_cancel_each_slow_fetch() {
 async fn an_abandoned_fetch_ends_soon_after_its_last_waiter_has_left() {
     let handlers = Arc::new(());
     let counter = Arc::downgrade(&handlers);
-    let origin = expired(layer(), move |_, _| {
+    let origin = expired(move |_, _| {
         let guard = counter.upgrade();
         async move {
             let reply = pending().await;
@@ -296,7 +286,7 @@ async fn an_abandoned_fetch_ends_soon_after_its_last_waiter_has_left() {
 
 #[tokio::test(start_paused = true)]
 async fn a_client_that_never_reads_the_body_does_not_delay_the_waiting_requests() {
-    let origin = expired(layer(), |_, _| async { Ok(reply(200, PUBLIC, chunks(10 * MS))) }).await;
+    let origin = expired(|_, _| async { Ok(reply(200, PUBLIC, chunks(10 * MS))) }).await;
     lead(&origin).await;
 
     let (answers, time) = crowd(&origin).await;
@@ -306,7 +296,7 @@ async fn a_client_that_never_reads_the_body_does_not_delay_the_waiting_requests(
 
 #[tokio::test(start_paused = true)]
 async fn waiting_requests_get_their_response_headers_within_1200_ms_even_if_the_body_is_slow() {
-    let origin = expired(layer(), |_, _| async { Ok(reply(200, PUBLIC, chunks(700 * MS))) }).await;
+    let origin = expired(|_, _| async { Ok(reply(200, PUBLIC, chunks(700 * MS))) }).await;
     let began = Instant::now();
     let responses = join_all((0..50).map(|_| origin.send(Method::GET, URL, ""))).await;
     assert!(began.elapsed() <= 1200 * MS, "{:?}", began.elapsed());
@@ -318,7 +308,7 @@ async fn waiting_requests_get_their_response_headers_within_1200_ms_even_if_the_
 #[tokio::test(start_paused = true)]
 async fn a_body_that_the_cache_reads_ahead_keeps_its_length_trailers_and_error() {
     for end in ["length", "trailers", "error"] {
-        let origin = expired(layer(), move |_, _| async move {
+        let origin = expired(move |_, _| async move {
             let data = Ok(Frame::data("text".into()));
             let body = match end {
                 "length" => "text".into(),
@@ -342,12 +332,12 @@ async fn a_body_that_the_cache_reads_ahead_keeps_its_length_trailers_and_error()
 
 #[tokio::test(start_paused = true)]
 async fn a_conditional_request_fetches_the_whole_response_for_the_waiting_requests() {
-    let origin = expired(layer(), |request, _| async move {
+    let origin = expired(|request, _| async move {
         let is_known = request.headers().contains_key("if-none-match");
         Ok(reply(if is_known { 304 } else { 200 }, PUBLIC, "page"))
     })
     .await;
-    origin.layer.invalidate("api.example/");
+    origin.invalidate("api.example/");
 
     tokio::join!(origin.get("if-none-match: \"a\""), crowd(&origin));
     assert_eq!(origin.calls(), 2);
@@ -371,7 +361,7 @@ async fn collapsing_never_serves_another_users_response_a_wrong_variant_or_outda
         for client in 0..400 {
             sleep(MS * (1 + random.u32(..60))).await;
             if random.u8(..40) == 0 {
-                origin.layer.invalidate("api.example/");
+                origin.invalidate("api.example/");
                 invalidated = start.elapsed();
             }
 
@@ -382,9 +372,8 @@ async fn collapsing_never_serves_another_users_response_a_wrong_variant_or_outda
         }
 
         for client in clients {
-            let _ = client.await.unwrap();
+            collapsed += u32::from(client.await.unwrap() == Ok(true));
         }
-        collapsed += origin.layer.stats().collapsed;
     }
     assert!(collapsed > 200, "only {collapsed} requests were collapsed");
 }
@@ -397,7 +386,7 @@ async fn random_response(request: Request<Body>, mut random: Rng, start: Instant
 
     let header = |name| request.headers()[name].to_str().unwrap();
     let (owner, headers) = match random.u8(..12) {
-        0 => return Err("down"),
+        0 => return Err(Problem::ConnectFailed),
         1 => (header("x-client"), "cache-control: max-age=1, private"),
         2 => (header("x-client"), "cache-control: max-age=1 | set-cookie: a=b"),
         3 => (header("x-client"), "cache-control: max-age=1 | vary: x-client"),
@@ -411,26 +400,30 @@ async fn random_response(request: Request<Body>, mut random: Rng, start: Instant
     Ok(reply(200, headers, Body::from_stream(stream::iter([Ok::<_, Infallible>(text)]))))
 }
 
-async fn check_response(origin: Origin, client: u32, oldest: Duration) {
+/// Checks a client's response, and returns whether the client waited for another client's fetch.
+async fn check_response(origin: Origin, client: u32, oldest: Duration) -> bool {
+    let began = Instant::now();
     let variant = client % 2;
     let secret = if client.is_multiple_of(7) { "authorization: a" } else { "" };
     let headers = format!("x-client: {client} | accept: {variant} | {secret}");
-    let Ok(response) = origin.send(Method::GET, URL, &headers).await else { return };
+    let Ok(response) = origin.send(Method::GET, URL, &headers).await else { return false };
+    let is_collapsed = response.headers().contains_key("age") && !began.elapsed().is_zero();
 
     let body = read(response).await.body;
     let parts: Vec<_> = body.split(' ').collect();
     assert!(parts[0] == "all" || parts[0] == client.to_string(), "client {client} got {body}");
     assert_eq!(parts[1], variant.to_string());
     assert!(parts[2].parse::<u128>().unwrap() >= oldest.as_millis(), "{body} before {oldest:?}");
+    is_collapsed
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_collapse_new_urls_option_shares_public_pages_and_delays_private_ones_only_once() {
+async fn a_new_url_shares_public_pages_and_delays_private_ones_only_once() {
     for (headers, responses, times) in [
         (PUBLIC, 1, [100 * MS, Duration::ZERO]),
         ("cache-control: private", 50, [200 * MS, 100 * MS]),
     ] {
-        let origin = Origin::with_layer(layer().collapse_new_urls(), move |_, number| async move {
+        let origin = Origin::new(move |_, number| async move {
             sleep(100 * MS).await;
             Ok(reply(200, headers, number.to_string()))
         });

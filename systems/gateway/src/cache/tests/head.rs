@@ -6,6 +6,7 @@ use http::Method;
 use tokio::time::{advance, sleep};
 
 use super::origin::{FullResponse, Origin, read, reply};
+use crate::protocol::problem::Problem;
 
 const MINUTE: Duration = Duration::from_secs(60);
 
@@ -17,7 +18,7 @@ fn page(headers: &'static str) -> Origin {
         let body =
             if request.method() == Method::HEAD { String::new() } else { format!("page {number}") };
         if request.headers().contains_key("x-fail") {
-            Err("down")
+            Err(Problem::ConnectFailed)
         } else {
             Ok(reply(200, headers, body))
         }
@@ -68,16 +69,14 @@ async fn a_head_request_shares_the_response_of_a_get_request_in_flight() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_separate_head_handler_never_refreshes_the_cached_get_response() {
+async fn a_head_request_never_refreshes_the_cached_get_response() {
     const HEADERS: &str = "cache-control: max-age=60, stale-while-revalidate=60";
     let origin = page(HEADERS);
     origin.get("").await;
     advance(MINUTE).await;
 
-    // With `get(page).head(probe)`, axum wraps each handler in its own clone of the layer. Do the
-    // same here, with a `HEAD` handler whose body is empty.
     let probe =
-        Origin::with_layer(origin.layer.clone(), |_, _| async { Ok(reply(200, HEADERS, "")) });
+        Origin::with_cache(origin.cache.clone(), |_, _| async { Ok(reply(200, HEADERS, "")) });
     assert_eq!(head(&probe, "").await.header("content-length"), "6");
     sleep(Duration::from_secs(1)).await;
     assert_eq!(origin.get("").await.body, "page 1");
@@ -89,7 +88,7 @@ async fn a_404_for_a_head_request_does_not_remove_the_stale_response() {
     origin.get("").await;
     advance(MINUTE).await;
 
-    let router = Origin::with_layer(origin.layer.clone(), |_, _| async { Ok(reply(404, "", "")) });
+    let router = Origin::with_cache(origin.cache.clone(), |_, _| async { Ok(reply(404, "", "")) });
     assert_eq!(head(&router, "").await.status, 404);
     assert_eq!(origin.get("x-fail: 1").await.body, "page 1");
 }

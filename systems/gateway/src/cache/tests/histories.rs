@@ -23,8 +23,7 @@ use tokio::time::{sleep, timeout};
 use tower::ServiceExt;
 
 use self::site::{Call, HANG, Site, one_of};
-use super::origin::parse;
-use crate::cache::CacheLayer;
+use super::origin::{cache, parse};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -186,8 +185,6 @@ async fn play(site: &Arc<Site>, app: &Router, random: &mut Rng) -> Vec<Visit> {
 #[derive(Debug)]
 struct History {
     site: Arc<Site>,
-    while_revalidate: Duration,
-    if_error: Duration,
 }
 
 impl History {
@@ -231,9 +228,9 @@ impl History {
         let had_400 = self.site.invalid_requests.lock().iter().any(|time| recently.contains(time));
         let fetches = if had_400 { 4 } else { 1 };
         let is_slow = fetches * self.site.latency + self.site.body_time > SECOND;
-        let mut grace = self.while_revalidate;
+        let mut grace = self.site.while_revalidate;
         if is_slow || self.had_outage(visit, HANG) {
-            grace = grace.max(self.if_error);
+            grace = grace.max(self.site.if_error);
         }
 
         let versions = self.site.versions.lock();
@@ -283,15 +280,9 @@ async fn check(seed: u64, files: &Path) {
     let site = Site::generate(files.to_owned(), random);
     site.change(None);
 
-    let while_revalidate = SECOND * one_of(random, [0, 0, 3]);
-    let if_error = SECOND * one_of(random, [0, 20]);
-    let cache =
-        CacheLayer::new(1 << 20).stale_while_revalidate(while_revalidate).stale_if_error(if_error);
-    let cache = if random.bool() { cache.collapse_new_urls() } else { cache };
-
-    let visits = play(&site, &site.app(Some(&cache)), random).await;
+    let visits = play(&site, &site.app(Some(&cache(1 << 20))), random).await;
     let without_cache = site.app(None);
-    let history = History { site, while_revalidate, if_error };
+    let history = History { site };
 
     for visit in &visits {
         let Range { start, end } = visit.time;
@@ -301,7 +292,10 @@ async fn check(seed: u64, files: &Path) {
 
         if let Some(expiry) = history.expiry_of_own_fetch(visit, &visits) {
             require(expiry <= start || !visit.has_reached_site(), "expected a hit");
-            require(expiry + if_error <= end || visit.status < 500, "expected a fallback");
+            require(
+                expiry + history.site.if_error <= end || visit.status < 500,
+                "expected a fallback",
+            );
         }
         if !history.had_outage(visit, Duration::ZERO) {
             require(!visit.has_failed(), "failed without an outage");

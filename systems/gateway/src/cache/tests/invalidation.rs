@@ -36,7 +36,7 @@ async fn invalidate_removes_all_responses_of_one_url() {
         assert_eq!(origin.get_url(url, &format!("accept: {accept}")).await.body, body);
     }
 
-    origin.layer.invalidate("api.example/users?page=2");
+    origin.invalidate("api.example/users?page=2");
     for (url, accept, body) in [(users, "a", "4"), (users, "b", "5"), (other, "a", "3")] {
         assert_eq!(origin.get_url(url, &format!("accept: {accept}")).await.body, body);
     }
@@ -112,7 +112,7 @@ async fn a_load_that_began_before_an_invalidation_is_not_stored() {
     let early = origin.get("");
     let change = async {
         sleep(Duration::from_millis(500)).await;
-        origin.layer.invalidate("api.example/");
+        origin.invalidate("api.example/");
     };
 
     let (early, ()) = tokio::join!(early, change);
@@ -141,7 +141,7 @@ async fn a_refresh_that_began_before_an_invalidation_is_not_stored() {
     let refresh = origin.get("");
     let change = async {
         sleep(Duration::from_millis(500)).await;
-        origin.layer.invalidate("api.example/");
+        origin.invalidate("api.example/");
     };
     assert_eq!(tokio::join!(refresh, change).0.body, "2");
     assert_eq!(origin.get("").await.body, "3");
@@ -153,7 +153,7 @@ async fn a_pending_response_is_still_cached_if_a_different_url_is_invalidated() 
     let load = origin.get("");
     let change = async {
         sleep(Duration::from_millis(500)).await;
-        origin.layer.invalidate("api.example/other");
+        origin.invalidate("api.example/other");
     };
     tokio::join!(load, change);
     assert_eq!(origin.get("").await.body, "1");
@@ -199,7 +199,7 @@ async fn no_request_that_starts_after_an_invalidation_gets_the_old_data() {
     let readers: Vec<_> = readers.collect();
     for change in 1..=CHANGES {
         data.store(change, Ordering::SeqCst);
-        origin.layer.invalidate("api.example/");
+        origin.invalidate("api.example/");
         invalidated.store(change, Ordering::SeqCst);
         let enough = reads.load(Ordering::SeqCst) + change % 40;
         while reads.load(Ordering::SeqCst) < enough && !readers.iter().any(JoinHandle::is_finished)
@@ -217,7 +217,7 @@ async fn an_invalidation_allocates_no_extra_memory_for_pending_requests() {
     let origin = counter();
     let change = || {
         let changes =
-            || (0..1500).for_each(|page| origin.layer.invalidate(&format!("api.example/{page}")));
+            || (0..1500).for_each(|page| origin.invalidate(&format!("api.example/{page}")));
         allocation_counter::measure(changes).bytes_total
     };
 

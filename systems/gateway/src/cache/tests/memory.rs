@@ -8,8 +8,7 @@ use bytes::Bytes;
 use http::{HeaderName, HeaderValue, Response};
 use tokio::runtime;
 
-use super::origin::{Origin, reply};
-use crate::cache::CacheLayer;
+use super::origin::{Origin, cache, reply};
 
 const CAPACITY: u64 = 4 << 20;
 
@@ -79,15 +78,15 @@ fn fill(load: &Load) -> f64 {
     let mut kept = None;
 
     let used = allocation_counter::measure(|| {
-        let layer = CacheLayer::new(CAPACITY);
+        let cache = cache(CAPACITY);
         runtime.block_on(async {
             for number in 0..load.requests {
                 let answer = move |_, _| async move { Ok(answer(number)) };
-                let origin = Origin::with_layer(layer.clone(), answer);
+                let origin = Origin::with_cache(cache.clone(), answer);
                 origin.get_url(&(load.url)(number), &(load.headers)(number)).await;
             }
         });
-        kept = Some(layer);
+        kept = Some(cache);
     });
     used.bytes_current as f64 / CAPACITY as f64
 }

@@ -1,28 +1,26 @@
-//! A test service that sits behind a `CacheLayer`, and counts the requests that get past the
-//! cache.
+//! A test service that sits behind a cache, and counts the requests that get past the cache.
 
 use std::future::Future;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 use axum::body::Body;
-use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Response, StatusCode};
+use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Response, StatusCode, Uri};
 use http_body_util::BodyExt;
+use tower::service_fn;
 use tower::util::BoxCloneSyncService;
-use tower::{Layer, ServiceExt, service_fn};
 
-use crate::cache::{CacheLayer, CachedBody};
+use crate::cache::{CachedBody, ResponseCache};
+use crate::protocol::problem::Problem;
 
-pub(crate) type ServiceError = &'static str;
-pub(crate) type Reply = Result<Response<Body>, ServiceError>;
+pub(crate) type Reply = Result<Response<Body>, Problem>;
 
 /// A service behind a cache.
 #[derive(Clone)]
 pub(crate) struct Origin {
-    pub(crate) layer: CacheLayer,
+    pub(crate) cache: ResponseCache,
     calls: Arc<AtomicUsize>,
-    pub(crate) service:
-        BoxCloneSyncService<Request<Body>, Response<CachedBody<Body>>, ServiceError>,
+    service: BoxCloneSyncService<Request<Body>, Response<Body>, Problem>,
 }
 
 /// A response with its whole body.
@@ -42,11 +40,11 @@ impl Origin {
     where
         F: Future<Output = Reply> + Send + 'static,
     {
-        Self::with_layer(CacheLayer::new(16 << 20), answer)
+        Self::with_cache(cache(16 << 20), answer)
     }
 
-    pub(crate) fn with_layer<F>(
-        layer: CacheLayer,
+    pub(crate) fn with_cache<F>(
+        cache: ResponseCache,
         answer: impl Fn(Request<Body>, usize) -> F + Clone + Send + Sync + 'static,
     ) -> Self
     where
@@ -56,10 +54,9 @@ impl Origin {
         let count = Arc::clone(&calls);
         let service = service_fn(move |request| answer(request, count.fetch_add(1, Relaxed) + 1));
 
-        // Box the inner service, too, so that the layer is compiled once instead of once per test.
+        // Box the service, so that the cache is compiled once instead of once per test.
         let service = BoxCloneSyncService::new(service);
-        let service = BoxCloneSyncService::new(layer.layer(service));
-        Self { layer, calls, service }
+        Self { cache, calls, service }
     }
 
     /// Returns the number of requests that reached the service.
@@ -67,24 +64,34 @@ impl Origin {
         self.calls.load(Relaxed)
     }
 
+    /// Removes the responses for a URL without its scheme, as a successful write does.
+    pub(crate) fn invalidate(&self, url: &str) {
+        self.cache.store.invalidate(url);
+    }
+
+    /// Sends a request. Like the gateway, this moves the URL's host into the `Host` header.
     pub(crate) async fn send(
         &self,
         method: Method,
         url: &str,
         headers: &str,
-    ) -> Result<Response<CachedBody<Body>>, ServiceError> {
+    ) -> Result<Response<CachedBody<Body>>, Problem> {
+        let url: Uri = url.parse().unwrap();
         let mut request = Request::new(Body::empty());
         *request.method_mut() = method;
-        *request.uri_mut() = url.parse().unwrap();
+        *request.uri_mut() = url.path_and_query().unwrap().clone().into();
         *request.headers_mut() = parse(headers);
+        if let Some(host) = url.host() {
+            request.headers_mut().insert("host", host.parse().unwrap());
+        }
         self.call(request).await
     }
 
     pub(crate) async fn call(
         &self,
         request: Request<Body>,
-    ) -> Result<Response<CachedBody<Body>>, ServiceError> {
-        self.service.clone().oneshot(request).await
+    ) -> Result<Response<CachedBody<Body>>, Problem> {
+        self.cache.send(&self.service, request).await
     }
 
     /// Sends a `GET` request for `http://api.example/`, with headers such as
@@ -103,6 +110,10 @@ impl FullResponse {
     pub(crate) fn header(&self, name: &str) -> &str {
         self.headers.get(name).map_or("", |value| value.to_str().unwrap())
     }
+}
+
+pub(crate) fn cache(capacity: u64) -> ResponseCache {
+    ResponseCache::new(capacity, HeaderMap::new())
 }
 
 pub(crate) async fn read(response: Response<CachedBody<Body>>) -> FullResponse {

@@ -91,7 +91,7 @@ const RULES: &[(u16, &str, u64, &str, Outcome)] = &[
     (429, "cache-control: max-age=60", 0, "", Loaded),
     (500, "cache-control: max-age=60", 0, "", Loaded),
     (599, "cache-control: max-age=60", 0, "", Loaded),
-    // Validation (§4.3) is optional, and the layer does not use it.
+    // Validation (§4.3) is optional, and the cache does not use it.
     (200, "cache-control: max-age=60 | etag: \"a\"", 60, "", Loaded),
     // The client's directives are only advisory (§5.2.1), so they do not change whether a stored
     // response is reused.

@@ -5,8 +5,7 @@ use bytes::Bytes;
 use http::Method;
 use http_body_util::BodyExt;
 
-use super::origin::{Origin, reply};
-use crate::cache::CacheLayer;
+use super::origin::{Origin, cache, reply};
 
 const CAPACITY: usize = 16 << 20;
 
@@ -29,7 +28,7 @@ async fn a_scan_of_large_responses_evicts_few_popular_ones() {
     // cache's shards than 3,000 small ones.
     for (popular, size, allowed) in [(500, 16_000, 240), (3000, 2000, 120)] {
         let bytes = bytes.clone();
-        let origin = Origin::with_layer(CacheLayer::new(CAPACITY as u64), move |request, _| {
+        let origin = Origin::with_cache(cache(CAPACITY as u64), move |request, _| {
             let size: usize = request.uri().query().unwrap().parse().unwrap();
             let response = reply(200, "cache-control: max-age=3600", bytes.slice(..size));
             async { Ok(response) }

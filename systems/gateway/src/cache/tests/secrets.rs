@@ -1,16 +1,12 @@
 //! Checks that a response meant for one client never reaches another.
 
-use std::convert::Infallible;
 use std::time::Duration;
 
-use axum::body::Body;
 use futures_util::future::join_all;
 use http::{Method, Request};
 use tokio::time::{advance, sleep};
-use tower::{Layer, ServiceExt, service_fn};
 
 use super::origin::{Origin, read, reply};
-use crate::cache::CacheLayer;
 
 /// Returns a service that answers with the client's name from the `x-client` header.
 fn greeter(headers: &'static str) -> Origin {
@@ -85,8 +81,8 @@ async fn responses_are_not_shared_if_the_request_method_or_a_request_header_is_u
 #[tokio::test(start_paused = true)]
 async fn public_responses_are_shared() {
     let origin = greeter("cache-control: max-age=60");
-    assert_eq!(leaked_responses(&origin, &Method::GET, "").await, 19);
-    assert_eq!(origin.calls(), 20);
+    assert_eq!(leaked_responses(&origin, &Method::GET, "").await, 38);
+    assert_eq!(origin.calls(), 1);
 }
 
 #[tokio::test(start_paused = true)]
@@ -119,30 +115,13 @@ async fn a_403_for_one_client_does_not_evict_the_cached_response_for_others() {
     assert_eq!(origin.get("").await.body, "1");
 }
 
-/// A service may copy the `Host` header into its links, so attackers try to poison caches with a
-/// `Host` that differs from the URL's.
-#[tokio::test(start_paused = true)]
-async fn responses_for_different_host_headers_are_not_mixed_up() {
-    let origin = Origin::new(|request, _| async move {
-        let host = request.headers().get("host").map_or("", |host| host.to_str().unwrap());
-        Ok(reply(200, "cache-control: max-age=60", host.to_owned()))
-    });
-
-    for host in ["evil.example", "api.example", "other.example"] {
-        assert_eq!(origin.get(&format!("host: {host}")).await.body, host);
-    }
-    // A request without a `Host` header, as in HTTP/2, must not get one of those responses either.
-    assert_eq!(origin.get("").await.body, "");
-}
-
 #[tokio::test(start_paused = true)]
 async fn responses_to_requests_with_a_body_are_not_shared() {
-    let echo = service_fn(|request: Request<Body>| async {
-        Ok::<_, Infallible>(reply(200, "cache-control: max-age=60", request.into_body()))
+    let echo = Origin::new(|request, _| async {
+        Ok(reply(200, "cache-control: max-age=60", request.into_body()))
     });
-    let service = CacheLayer::new(1 << 20).layer(echo);
     for query in ["one", "two", "", "three"] {
-        let response = service.clone().oneshot(Request::new(query.into())).await.unwrap();
+        let response = echo.call(Request::new(query.into())).await.unwrap();
         assert_eq!(read(response).await.body, query);
     }
 }

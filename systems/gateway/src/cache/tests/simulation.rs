@@ -11,6 +11,7 @@ use voussoir_sim::{Call, CallKind, Cluster, ServerError};
 
 use self::workload::{Mode, STALE_TIME, Workload, simulate, with_callers};
 use super::origin::{Origin, reply};
+use crate::protocol::problem::Problem;
 
 fn client(workload: Workload, servers: Cluster) -> impl AsyncFn(Call) -> bool {
     let time = servers.timeout();
@@ -28,7 +29,7 @@ fn client(workload: Workload, servers: Cluster) -> impl AsyncFn(Call) -> bool {
             match servers.call(call).await {
                 Ok(()) => Ok(reply(200, &headers, "page")),
                 Err(ServerError::Status { code, .. }) => Ok(reply(code, "", "page")),
-                Err(_) => Err("down"),
+                Err(_) => Err(Problem::ConnectFailed),
             }
         }
     });

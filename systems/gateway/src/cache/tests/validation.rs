@@ -57,24 +57,27 @@ async fn only_successful_responses_become_status_304() {
 /// tower-http's `not_found_service` changes each status to 404, even that of a 304.
 #[tokio::test(start_paused = true)]
 async fn conditional_requests_do_not_empty_a_cached_error_page() {
-    let origin = Origin::new(|request, _| async move {
+    let origin = Origin::new(|request, number| async move {
         let body = if request.headers().contains_key("if-none-match") { "" } else { "page" };
-        Ok(reply(404, "cache-control: max-age=60 | etag: \"a\"", body))
+        let headers = if number == 1 { "" } else { "cache-control: max-age=60 | etag: \"a\"" };
+        Ok(reply(404, headers, body))
     });
 
+    // The first response turns request collapsing off, so the next request keeps its condition.
+    origin.get("").await;
     origin.get("if-none-match: *").await;
     for _ in 0..4 {
         assert_eq!(origin.get("").await.body, "page");
         advance(Duration::from_secs(30)).await;
     }
-    assert_eq!(origin.calls(), 3);
+    assert_eq!(origin.calls(), 4);
 }
 
 #[tokio::test(start_paused = true)]
 async fn an_expired_response_is_always_fetched_in_full() {
     for (condition, status) in [("", 200), ("if-none-match: \"a\"", 304)] {
         let origin = Origin::new(|request, number| async move {
-            assert!(request.headers().is_empty());
+            assert!(request.headers().keys().eq(["host"]));
             Ok(reply(200, "cache-control: max-age=60 | etag: W/\"a\"", number.to_string()))
         });
 

@@ -5,8 +5,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use tokio::time::sleep;
 
-use super::origin::{Origin, reply};
-use crate::cache::CacheLayer;
+use super::origin::{Origin, cache, reply};
 
 #[tokio::test(start_paused = true)]
 async fn each_vary_variant_of_a_url_is_loaded_once() {
@@ -68,8 +67,7 @@ async fn responses_with_different_vary_headers_are_not_mixed_up() {
 
 #[tokio::test(start_paused = true)]
 async fn vary_variants_count_toward_the_cache_capacity() {
-    let layer = CacheLayer::new(1 << 20);
-    let origin = Origin::with_layer(layer, |_, _| async {
+    let origin = Origin::with_cache(cache(1 << 20), |_, _| async {
         Ok(reply(200, "cache-control: max-age=60 | vary: x-id", "x".repeat(1000)))
     });
 

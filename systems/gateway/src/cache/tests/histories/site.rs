@@ -18,7 +18,7 @@ use tower_http::services::{ServeDir, ServeFile};
 use tower_http::{compression, cors, limit, normalize_path, set_header, timeout};
 use voussoir::tower::TimeoutLayer;
 
-use crate::cache::CacheLayer;
+use crate::cache::ResponseCache;
 use crate::cache::tests::origin::{parse, reply};
 
 pub(super) const HANG: Duration = Duration::from_secs(10);
@@ -33,6 +33,8 @@ pub(super) struct Site {
     layers: Vec<&'static str>,
     pub(super) latency: Duration,
     pub(super) body_time: Duration,
+    pub(super) while_revalidate: Duration,
+    pub(super) if_error: Duration,
     files: PathBuf,
     pub(super) start: Instant,
     pub(super) versions: Mutex<Vec<Version>>,
@@ -75,6 +77,8 @@ impl Site {
             layers,
             latency: Duration::from_millis(one_of(random, [3, 50, 400])),
             body_time: Duration::from_millis(one_of(random, [0, 0, 200, 1500])),
+            while_revalidate: Duration::from_secs(one_of(random, [0, 0, 3])),
+            if_error: Duration::from_secs(one_of(random, [0, 20])),
             files,
             start: Instant::now(),
             versions: Mutex::default(),
@@ -91,6 +95,11 @@ impl Site {
         let secret = one_of(random, ["cache-control: private", "set-cookie: a=b"]);
         let is_public = random.u8(..6) > 0;
         let secret = if is_public { "" } else { secret };
+        let grace = format!(
+            "stale-while-revalidate={}, stale-if-error={}",
+            self.while_revalidate.as_secs(),
+            self.if_error.as_secs()
+        );
 
         self.versions.lock().push(Version {
             since: self.start.elapsed(),
@@ -98,7 +107,7 @@ impl Site {
             release: random.u64(..4),
             lifetime: Duration::from_secs(seconds),
             is_public,
-            headers: format!("cache-control: max-age={seconds} | {frames} | {secret}"),
+            headers: format!("cache-control: max-age={seconds}, {grace} | {frames} | {secret}"),
         });
     }
 
@@ -112,11 +121,11 @@ impl Site {
         versions[..=last].iter().any(|version| is_missing(version) != is_missing(&versions[0]))
     }
 
-    pub(super) fn app(self: &Arc<Self>, cache: Option<&CacheLayer>) -> Router {
+    pub(super) fn app(self: &Arc<Self>, cache: Option<&ResponseCache>) -> Router {
         let site = Arc::clone(self);
         let handler = Router::new().fallback(move |request| Arc::clone(&site).answer(request));
         let app = self.layers.iter().rfold(handler, |app, &layer| match (layer, cache) {
-            ("cache", Some(cache)) => app.layer(cache.clone()),
+            ("cache", Some(cache)) => behind_cache(app, cache.clone()),
             ("gzip", _) => app.layer(compression::CompressionLayer::new()),
             ("cors", _) => app.layer(cors::CorsLayer::very_permissive()),
             ("max-age", _) => app.layer(set_header::SetResponseHeaderLayer::if_not_present(
@@ -212,6 +221,13 @@ impl Site {
         let body = format!("{tag} at {}, long enough to be compressed", request.uri());
         reply(status, &format!("{headers} | content-type: text/html"), body)
     }
+}
+
+fn behind_cache(app: Router, cache: ResponseCache) -> Router {
+    let service = ServiceExt::<Request>::map_err(app.with_state(()), |never| match never {});
+    Router::new().fallback(move |request: Request| async move {
+        cache.send(&service, request).await.unwrap()
+    })
 }
 
 /// Writes four releases of a single-page app. Only the even ones have the file `page`.
