@@ -16,6 +16,7 @@ use http::Response;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
+use crate::check::route_error;
 use crate::grpc_server::manual_block;
 use crate::support::{Upstream, full, gateway, get, read, request, send, send_from};
 
@@ -95,6 +96,25 @@ async fn a_token_header_added_by_the_route_does_not_disable_caching() {
 
     for _ in 0..2 {
         assert_eq!(get(&gateway, "/").await.body, "1");
+    }
+}
+
+#[test]
+fn a_cached_route_cannot_limit_sharing_with_response_headers() {
+    for (header, is_refused) in [
+        ("vary = 'x-user'", true),
+        ("Cache-Control = 'max-age=60, Private'", true),
+        ("cache-control = 'no-store'", true),
+        ("cache-control = 'no-cache'", true),
+        ("cache-control = 'max-age=60'", false),
+        ("vary = ''", false),
+    ] {
+        let route = format!("response_headers.{header}");
+        assert_eq!(route_error(&[&route]), None);
+
+        let error = route_error(&[&format!("{route}\ncache = true")]);
+        assert_eq!(error.is_some(), is_refused, "{header}");
+        assert!(error.is_none_or(|error| error.contains("cache does not see")), "{header}");
     }
 }
 
