@@ -27,6 +27,7 @@ use super::body::CachedBody;
 use super::flights::Member;
 use super::miss::Miss;
 use super::rules::{check_conditions, is_about_page, is_known_to};
+use super::store::Lookup;
 use super::stored::StoredResponse;
 use crate::protocol::problem::Problem;
 
@@ -178,7 +179,7 @@ where
 
     miss.lookup.begin_fetch();
     let sent = Instant::now();
-    let mut unanswered = Unanswered { miss: Some(&miss), sent };
+    let mut unanswered = Unanswered { lookup: Some(&miss.lookup) };
     let result = Oneshot::new(service, request).await;
 
     if is_failure(&result) {
@@ -188,7 +189,7 @@ where
         return result.map(|response| response.map(CachedBody::from));
     }
 
-    unanswered.miss = None;
+    unanswered.lookup = None;
     drop(unanswered);
 
     Ok(store(&miss, member.as_deref(), result?, sent, is_conditional).await)
@@ -270,19 +271,15 @@ async fn store<B: Body<Data = Bytes>>(
     Response::from_parts(head, body)
 }
 
-/// A guard that calls `Lookup::note_timeout` if a fetch outlasts the soft timeout, and then fails
-/// or is canceled.
+/// A guard that calls `Lookup::note_unanswered` if a fetch fails or is canceled.
 struct Unanswered<'a> {
-    miss: Option<&'a Miss>,
-    sent: Instant,
+    lookup: Option<&'a Lookup>,
 }
 
 impl Drop for Unanswered<'_> {
     fn drop(&mut self) {
-        if let Some(miss) = self.miss
-            && self.sent.elapsed() >= miss.soft_timeout
-        {
-            miss.lookup.note_timeout(Instant::now());
+        if let Some(lookup) = self.lookup {
+            lookup.note_unanswered(Instant::now());
         }
     }
 }

@@ -26,9 +26,9 @@ const ENTRY_BYTES: usize = 200;
 /// shared memory budget. Small responses can thus be stored even if slow downloads use it all up.
 const FREE_COPY_BYTES: u64 = 64 << 10;
 
-/// For this long after a response that could not be shared, a timeout does not turn request
-/// collapsing on, so that impatient clients of a private page cannot make the others wait.
-const UNSHARED_FOR: Duration = Duration::from_secs(10);
+/// For this long after a response that could not be shared, an unanswered fetch does not turn
+/// request collapsing on, so that impatient clients of a private page cannot make the others wait.
+const UNSHARED_FOR: Duration = Duration::from_secs(5);
 
 pub(super) struct Store {
     /// Each entry comes with a number. For a URL, that is its version, which an invalidation
@@ -231,7 +231,7 @@ impl Lookup {
     }
 
     /// Lets the next requests call the service without waiting, until a response is stored again,
-    /// or until `note_timeout`. Requests that find another stored variant are not affected.
+    /// or until `note_unanswered`. Requests that find another stored variant are not affected.
     pub(super) fn stop_collapsing(&self, now: Instant) {
         if let Some(old) = &self.found {
             old.stop_collapsing();
@@ -244,10 +244,10 @@ impl Lookup {
         }
     }
 
-    /// Turns request collapsing on after a timeout, unless a recent response speaks against it.
-    /// Without this, the URL's misses could keep the service so overloaded that no response ever
-    /// arrives to be stored.
-    pub(super) fn note_timeout(&self, now: Instant) {
+    /// Turns request collapsing on after a fetch has failed or was canceled, unless a recent
+    /// response speaks against it. Without this, the URL's misses could keep the service so
+    /// overloaded that no response ever arrives to be stored.
+    pub(super) fn note_unanswered(&self, now: Instant) {
         if self.history.is_in_doubt(now) {
             self.change_history(|history| {
                 if history.is_in_doubt(now) { History::ProbablyShared } else { history.clone() }

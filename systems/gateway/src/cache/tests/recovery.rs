@@ -18,7 +18,6 @@ use voussoir::tower::BulkheadLayer;
 use super::origin::{Origin, Reply, reply};
 
 const SECOND: Duration = Duration::from_secs(1);
-const TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Copy, Debug)]
 struct Scene {
@@ -26,6 +25,8 @@ struct Scene {
     bulkhead: u32,
     pause_begins: Duration,
     pause: Duration,
+    /// How long each client waits for its response.
+    patience: Duration,
     /// Whether the requests bypass our cache, and the service has its own, which lets all misses
     /// through.
     has_naive_cache: bool,
@@ -40,6 +41,7 @@ const SHORT_PAUSE: Scene = Scene {
     bulkhead: 100,
     pause_begins: Duration::from_secs(20),
     pause: Duration::from_secs(5),
+    patience: Duration::from_secs(5),
     has_naive_cache: false,
     finishes_canceled: false,
     maintenance: None,
@@ -97,7 +99,7 @@ async fn time_to_recover(scene: Scene) -> Duration {
         sleep_until(arrival).await;
         let origin = origin.clone();
         requests.push(tokio::spawn(async move {
-            let response = timeout(TIMEOUT, origin.send(Method::GET, "/", headers));
+            let response = timeout(scene.patience, origin.send(Method::GET, "/", headers));
             let Ok(Ok(response)) = response.await else { return Some(Instant::now()) };
             let has_failed = response.status() != 200;
             response.into_body().collect().await.unwrap();
@@ -145,8 +147,11 @@ async fn the_service_recovers_after_uncacheable_responses() {
     let always_stale = "cache-control: max-age=0, stale-if-error=1";
 
     for maintenance in [(404, ""), (307, "location: /maintenance"), (200, always_stale)] {
-        let scene = Scene { maintenance: Some(maintenance), ..LONG_PAUSE };
-        let time = time_to_recover(scene).await;
-        assert!(time < 15 * SECOND, "{time:?} for {scene:?}");
+        for patience in [5 * SECOND, SECOND / 2] {
+            let maintenance = Some(maintenance);
+            let scene = Scene { maintenance, patience, pause: SECOND, ..LONG_PAUSE };
+            let time = time_to_recover(scene).await;
+            assert!(time < 11 * SECOND, "{time:?} for {scene:?}");
+        }
     }
 }
