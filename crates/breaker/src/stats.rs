@@ -52,7 +52,7 @@ pub struct BreakerStats {
     pub calls: u64,
     /// The number of calls in the window that failed.
     pub failures: u64,
-    /// The number of calls in a row that failed, timed out, or were canceled, which is what the
+    /// The number of calls in a row that failed, timed out, or were abandoned, which is what the
     /// [default rule](crate::CircuitBreaker#states) looks at. The count restarts with the first
     /// probe each time the breaker becomes half-open.
     pub calls_without_success: u32,

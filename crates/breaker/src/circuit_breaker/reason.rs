@@ -16,7 +16,7 @@ pub enum OpenReason {
     /// had passed without a success.
     #[non_exhaustive]
     NoSuccess {
-        /// The number of consecutive calls that failed, timed out, or were canceled.
+        /// The number of consecutive calls that failed, timed out, or were abandoned.
         calls: u32,
         /// The time from the end of the first of those calls to the end of the last.
         time: Duration,
