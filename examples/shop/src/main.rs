@@ -19,7 +19,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
         }
     });
 
-    let app = shop::app(db, Duration::from_secs(5));
+    let app = shop::app(db, Duration::from_secs(30));
     let address = env::var("LISTEN").unwrap_or("127.0.0.1:3000".into());
     let listener = tokio::net::TcpListener::bind(address).await?;
     println!("ready on http://{}", listener.local_addr()?);
