@@ -46,7 +46,7 @@ fn jobs_recover_behind_the_other_parts() {
     search(Part::OTHERS, cases(42, 420), |_| true);
 }
 
-// Some defects need several ingredients at once, which few scenes have. The next tests select such
+// Some defects need several ingredients together, which few scenes have. The next tests select such
 // scenes, so that even a short run plays them.
 
 #[test]
