@@ -1,7 +1,7 @@
 //! Runs a server program for a test, and provides the storage for the program's data.
 
-use std::io::{BufRead, BufReader};
-use std::net::SocketAddr;
+use std::io::{BufRead, BufReader, Write};
+use std::net::{SocketAddr, TcpStream};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
@@ -211,6 +211,34 @@ impl Program {
     pub fn signal(&self, signal: &str) {
         let id = self.process.id().to_string();
         assert!(Command::new("kill").args([signal, &id]).status().unwrap().success());
+    }
+
+    /// Sends a `POST` whose body never arrives. Until the returned connection is dropped, a
+    /// graceful shutdown has to wait for its whole grace period.
+    pub fn stall_request(&self, path: &str, headers: &[&str]) -> TcpStream {
+        let mut connection = TcpStream::connect(self.address).unwrap();
+        write!(connection, "POST {path} HTTP/1.1\r\nhost: {}\r\n", self.address).unwrap();
+        for header in headers {
+            write!(connection, "{header}\r\n").unwrap();
+        }
+        write!(connection, "content-length: 99\r\nexpect: 100-continue\r\n\r\n").unwrap();
+
+        // The interim response proves that a handler is waiting for the body.
+        let mut status = String::new();
+        connection.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
+        BufReader::new(&connection).read_line(&mut status).unwrap();
+        assert_eq!(status, "HTTP/1.1 100 Continue\r\n");
+        connection
+    }
+
+    /// Sends SIGTERM, and then SIGKILL shortly before the grace period of 10 s ends, so that the
+    /// final flush never runs. This needs a [stalled request](Self::stall_request).
+    pub async fn kill_while_draining(mut self) {
+        self.signal("-TERM");
+        tokio::time::sleep(Duration::from_secs(7)).await;
+
+        assert!(self.process.try_wait().unwrap().is_none(), "the program did not wait");
+        self.kill();
     }
 
     /// Stops the program gracefully, and checks that it succeeds.

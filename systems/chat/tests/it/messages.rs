@@ -94,6 +94,27 @@ async fn a_message_is_sent_then_delivered_then_read() {
     assert_eq!(sender.push().await["pub"]["data"], json!({ "delivered": 2, "read": 2 }));
 }
 
+#[tokio::test]
+async fn receipts_are_stored_while_a_slow_request_drains() {
+    let data = Data::new();
+    let node = start(&data, &[]);
+    let (id, [ada, bob]) = new_group(&node).await;
+    Socket::of(&node, &ada).await.say(&id, "one").await;
+
+    let mut reader = Socket::subscribed(&node, &bob, &id).await;
+    assert_eq!(reader.text().await, "one");
+    assert_eq!(ping(&mut reader).await, "{}");
+
+    let authorization = format!("authorization: Bearer {}", ada.token);
+    let _slow_client = node.stall_request("/conversations", &[&authorization]);
+    reader.send("{}").await;
+    // The reply to a later command proves that the server has read the pong.
+    reader.call("presence_stats", &id, json!({})).await;
+    node.kill_while_draining().await;
+
+    assert_eq!(bob.delivered(&start(&data, &[]), &id).await, 1);
+}
+
 async fn ping(socket: &mut Socket) -> String {
     futures_util::StreamExt::next(&mut socket.stream).await.unwrap().unwrap().to_string()
 }

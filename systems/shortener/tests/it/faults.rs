@@ -174,6 +174,21 @@ async fn clicks_survive_an_outage_of_the_database() {
     assert_eq!(db.one::<i64>(sql!("select count(*) from clicks")).await.unwrap(), 30);
 }
 
+#[tokio::test]
+async fn clicks_are_stored_while_a_slow_request_drains() {
+    let data = Data::new();
+    let node = start(&data, &[]);
+    let code = code(&node, example("")).await;
+    let _slow_client = node.stall_request("/shorten", &[]);
+
+    for _ in 0..30 {
+        assert_eq!(open(&node, &code).await.0, 302);
+    }
+    node.kill_while_draining().await;
+
+    assert_eq!(clicks(&start(&data, &[]), &code).await, 30);
+}
+
 #[cfg(feature = "redis")]
 #[tokio::test]
 async fn a_node_works_while_redis_is_down() {
