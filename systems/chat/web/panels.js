@@ -1,6 +1,6 @@
 // The panels that a phone shows for the details of a conversation, and for the user's settings.
 // Each panel is an array of nodes. Its buttons call `submit(method, path)`, which sends a request
-// and then shows the panel again.
+// and then shows the panel again. A form also passes the text that it has sent.
 //
 // Defines `renderDirectConversationPanel`, `loadGroupPanel`, and `loadSettingsPanel`. Uses
 // `loadRemainingPages` from `client.js`, and the helpers of `shared.js`.
@@ -69,7 +69,7 @@ function renderAddMemberForm(group, submit) {
   const form = element("form", { className: "row" }, input, element("button", {}, "Add member"));
   form.onsubmit = ignoringRepeats(() => {
     const member = input.value.trim().toLowerCase();
-    return submit("PUT", `${membersPath(group)}/${encodeURIComponent(member)}`);
+    return submit("PUT", `${membersPath(group)}/${encodeURIComponent(member)}`, input.value);
   });
   return form;
 }

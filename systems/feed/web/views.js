@@ -259,8 +259,9 @@ async function publishDraft() {
   for (const file of files) body.media_ids.push(await uploadMediaOnce(file, author, headers));
   const post = await callApi("POST", "statuses", body, headers);
 
-  drafts.set(context, "");
-  draftFiles.delete(context);
+  // The user may have begun the next post in the meantime, so remove only what was sent.
+  drafts.set(context, withoutSentText(drafts.get(context), body.status));
+  if (draftFiles.get(context) === files) draftFiles.delete(context);
   idempotencyKeys.delete(context);
   dispatchEvent(new CustomEvent("posted", { detail: post }));
   await navigate(isReply ? `post=${value}` : "");

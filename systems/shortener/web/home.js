@@ -43,6 +43,9 @@ async function shortenLink() {
   saveLink(link);
   showLink(link);
 
+  // Leave the form and the focus alone if the user has already begun to enter the next link.
+  if (JSON.stringify(readForm()) !== JSON.stringify(request)) return;
+
   $("form").reset();
   // The new link is at the top, so its button is the first one.
   document.querySelector(".copy").focus();

@@ -2,7 +2,14 @@
 // the signed-in user.
 import assert from "node:assert/strict";
 import { contentWidth, open } from "./browser.mjs";
-import { chooseFiles, pressImpatiently, signIn, typeInto, typeQuery } from "./person.mjs";
+import {
+  chooseFiles,
+  keepTyping,
+  pressImpatiently,
+  signIn,
+  typeInto,
+  typeQuery,
+} from "./person.mjs";
 
 const [url, screenshotFolder] = process.argv.slice(2);
 const { browser, page } = await open(url);
@@ -53,8 +60,18 @@ await page.route("**/statuses", (route) => route.abort(), { times: 1 });
 await typeInto(page.locator("#text"), "The new album is out on Friday.");
 await page.click("#send");
 await waitForText("The service does not answer.");
-await pressImpatiently(page.locator("#send"), "POST", "**/statuses");
+
+// The response removes only what was sent, and leaves the beginning of the next post alone.
+await pressImpatiently(page.locator("#send"), "POST", "**/statuses", async () => {
+  await keepTyping(page.locator("#text"), "The tour");
+  const poster = { name: "tour.png", mimeType: "image/png", buffer: Buffer.from("never sent") };
+  await chooseFiles(page.locator("#attach"), poster);
+});
 await page.locator("article").getByText("The new album is out on Friday.").waitFor();
+assert.equal(await page.inputValue("#text"), "The tour");
+assert.equal(await page.textContent("#attach"), "1 file");
+await chooseFiles(page.locator("#attach"), []);
+
 await waitForText("Into no timeline");
 await page.getByText("ada · 120 followers").click();
 await publishPost("The last stone of the arch is in place, and it stands.");

@@ -28,7 +28,7 @@ await page.getByRole("button", { name: "drain orders-0" }).click();
 await dialog.getByText("The token is wrong").waitFor();
 await page.keyboard.press("Escape");
 
-// Selected text must survive the next sample. The rows are replaced until then, so aim at the list.
+// Selected text must survive the next sample. Aim at the first word of the error's route.
 await page.locator("#errors").getByText("first").waitFor();
 const position = await page.locator("#errors").evaluate((list) => {
   const listBox = list.getBoundingClientRect();
@@ -39,6 +39,10 @@ await page.dblclick("#errors", { position });
 const routeRow = await page.locator("#routes > *").first().elementHandle();
 await routeRow.waitForElementState("hidden");
 assert.equal(await page.evaluate(() => `${getSelection()}`), "orders");
+
+// A selection must not hide later errors, though.
+await fetch(`${gateway}/carts`, { headers: { "x-request-id": "later" } });
+await page.locator("#errors").getByText("later").waitFor();
 
 page.once("dialog", (prompt) => prompt.accept(token));
 await page.locator("#errors").getByRole("button", { name: "first" }).click();

@@ -16,6 +16,13 @@ export async function typeInto(field, text) {
   assert.equal(await field.inputValue(), text, `${field} loses keystrokes`);
 }
 
+// Clicks into a field, and types at the end of its text.
+export async function keepTyping(field, text) {
+  await field.click();
+  await field.press("End");
+  await field.page().keyboard.type(text);
+}
+
 // Types into a box that searches after each key, and waits for the response to the whole query.
 // Until then, the page can still replace the results, and would drop a click or a selection.
 export async function typeQuery(field, query) {
@@ -47,8 +54,8 @@ export async function chooseFiles(control, files) {
 
 // Double-clicks a button and then presses Enter, and checks that the page sends only one request
 // with this method and URL. The request is held back meanwhile, so that the response comes last on
-// a slow machine, too.
-export async function pressImpatiently(button, method, url) {
+// a slow machine, too. If given, `whileWaiting` runs before the request is released.
+export async function pressImpatiently(button, method, url, whileWaiting) {
   const page = button.page();
   const heldRoutes = [];
   let isHolding = true;
@@ -63,6 +70,7 @@ export async function pressImpatiently(button, method, url) {
   await sleep(LATENCY_MS);
   assert.equal(heldRoutes.length, 1, `${button} sends more than one request`);
 
+  await whileWaiting?.();
   isHolding = false;
   await heldRoutes[0].fallback();
 }

@@ -3,7 +3,13 @@
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { open } from "./browser.mjs";
-import { chooseFiles, deleteWithDoubleClick, pressImpatiently, typeInto } from "./person.mjs";
+import {
+  chooseFiles,
+  deleteWithDoubleClick,
+  keepTyping,
+  pressImpatiently,
+  typeInto,
+} from "./person.mjs";
 import { waitForVideo } from "./video.mjs";
 
 const [url, path] = process.argv.slice(2);
@@ -57,8 +63,10 @@ await lateResponse;
 await button("Like · 1").waitFor();
 await page.locator("#subscribe[aria-pressed=false]").click();
 await page.locator("#subscribe[aria-pressed=true]").waitFor();
-await pressImpatiently(button("Send"), "POST", "**/comments");
+const beginNextComment = () => keepTyping(page.getByLabel("Comment"), "Second");
+await pressImpatiently(button("Send"), "POST", "**/comments", beginNextComment);
 await page.getByText("<b>Sharp</b> colors").waitFor();
+assert.equal(await page.getByLabel("Comment").inputValue(), "Second");
 await deleteWithDoubleClick(button("Remove").first());
 
 // Abort the first two requests for the upload, so that the page has to retry.
