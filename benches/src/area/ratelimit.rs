@@ -241,7 +241,7 @@ fn denied_at_a_real_rate_without_keys() -> Timed {
 
     let ours = flooding("voussoir", move || ours.check(&()).is_allowed());
     let peer = flooding("governor, direct", move || governor.check().is_ok());
-    Timed::new("direct deny, 100 per second", ours, vec![peer]).denied().single()
+    Timed::new("direct deny, 100 per second", ours, vec![peer]).denied()
 }
 
 /// Creates a benchmark loop that floods a limiter. The loop returns how many more requests were
