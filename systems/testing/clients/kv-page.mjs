@@ -46,8 +46,15 @@ await page
 assert.equal(await page.textContent("#nodes .error"), "1");
 if (screenshotFolder) await page.screenshot({ path: `${screenshotFolder}/killed.png` });
 
+// The warnings about a node must end when it is up again, even if the user has selected a word.
+const unreachable = new RegExp(`does not reach [^·]*${address}`);
+const warning = page.locator("#warnings li", { hasText: unreachable }).first();
+await warning.waitFor();
+await page.locator("#warnings strong").first().dblclick();
 await nodeButton(2, "start").click();
 await nodeState(2).getByText("up").waitFor();
+await warning.waitFor({ state: "detached" });
+
 await page.setViewportSize({ width: 390, height: 800 });
 if (screenshotFolder)
   await page.screenshot({ path: `${screenshotFolder}/phone.png`, fullPage: true });
