@@ -46,7 +46,9 @@ await page
 assert.equal(await page.textContent("#nodes .error"), "1");
 if (screenshotFolder) await page.screenshot({ path: `${screenshotFolder}/killed.png` });
 
-// The warnings about a node must end when it is up again, even if the user has selected a word.
+// Once a node is up again, the warnings about that node must disappear, even if the user has
+// selected a word in the list. The pattern stops at "·", because the last error, which follows in
+// the same row, still names the node.
 const unreachable = new RegExp(`does not reach [^·]*${address}`);
 const warning = page.locator("#warnings li", { hasText: unreachable }).first();
 await warning.waitFor();
