@@ -1,6 +1,7 @@
 //! Plays a scene in paused time, and counts the jobs that succeed.
 
 use std::cell::Cell;
+use std::panic::{AssertUnwindSafe, resume_unwind};
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -135,6 +136,14 @@ async fn run_job(scene: Scene, call: &Call, job: u32) -> Result<(), ()> {
     match shape {
         Shape::Pages => iter(calls).buffered(1).try_collect().await,
         Shape::TryJoin => try_join_all(calls).await.map(drop),
+        Shape::Unwrapped => {
+            // Unlike `unwrap`, `resume_unwind` prints no message. The async block owns the calls,
+            // so that they are dropped during the panic, as in a request handler.
+            let unwrap =
+                |result: Result<(), ()>| result.unwrap_or_else(|()| resume_unwind(Box::new(())));
+            let handler = async { join_all(calls.map(|call| call.map(unwrap))).await };
+            AssertUnwindSafe(handler).catch_unwind().await.map(drop).map_err(drop)
+        }
         Shape::Spawned => {
             let mut tasks = JoinSet::new();
             for call in calls {
