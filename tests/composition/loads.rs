@@ -118,7 +118,7 @@ async fn unpolled_loads_that_wait_for_a_rate_limit_do_not_block_other_loads() {
         let limiter = limiter.clone();
         let partner = service.clone();
         let load = |key| async move {
-            limiter.until_ready("all").await;
+            limiter.until_ready_unbounded("all").await;
             partner.call_with_policy(key).await
         };
         service.cache.get_or_load_async(&key, load).await

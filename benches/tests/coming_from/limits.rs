@@ -74,8 +74,12 @@ async fn until_ready_waits_as_with_the_governor_crate() {
     let keyed = governor::RateLimiter::keyed(quota);
     let ours = RateLimiter::new(TokenBucket::new(1, INTERVAL));
 
-    assert!(waits(|| direct.until_ready()).await && waits(|| ours.until_ready("all")).await);
-    assert!(waits(|| keyed.until_key_ready(&7)).await && waits(|| ours.until_ready(&7)).await);
+    assert!(
+        waits(|| direct.until_ready()).await && waits(|| ours.until_ready_unbounded("all")).await
+    );
+    assert!(
+        waits(|| keyed.until_key_ready(&7)).await && waits(|| ours.until_ready_unbounded(&7)).await
+    );
 }
 
 #[derive(Clone)]

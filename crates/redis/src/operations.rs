@@ -128,7 +128,7 @@
 //! | has a `CacheInvalidator` | 40 µs per poll | 37% for each cache (measured) | Set `poll_interval` to 1 s, which takes 5% (measured). |
 //! | receives removals | 4 to 6 µs per removal | 60% if the fleet removes 100 keys per second (measured) | |
 //! | waits for a lock | 40 µs, 13 times per second | 50% (calculated) | |
-//! | waits in `until_ready` | 35 µs for every token that any process gets | 33% at 10 tokens per second (measured) | Use a queue, which takes 2% at 100 tokens per second (measured). |
+//! | waits in `until_ready_within` | 35 µs for every token that any process gets | 33% at 10 tokens per second (measured) | Use a queue, which takes 2% at 100 tokens per second (measured). |
 //! | sees an outage in a cluster | 55 µs or more, 4 times per second | 22% on each node in the URL (calculated) | |
 //! | connects with TLS | 4 ms with an RSA key | all of it for 4 s (calculated) | Raise the timeout to 30 s. |
 //!
@@ -142,7 +142,7 @@
 //! connection. Your checks keep their own timeout, but an unresponsive connection is then only
 //! replaced after 22.5 s, and a connection attempt can hang for 35 s.
 //!
-//! **A limit with a queue** reserves a turn with one call, whereas [`SharedLimiter::until_ready`]
+//! **A limit with a queue** reserves a turn with one call, whereas [`until_ready_within`]
 //! makes every waiting process ask Redis for every token. The caller sleeps until its turn, which
 //! goes unused if the caller is canceled:
 //!
@@ -152,7 +152,8 @@
 //! use voussoir::ratelimit::LeakyBucket;
 //! use voussoir::redis::{SharedLimiter, WhenDown};
 //!
-//! let limit = LeakyBucket::per_second(100).queue(2_000);
+//! // A caller waits up to 2 s. If callers gave up sooner, their retries could keep the queue full.
+//! let limit = LeakyBucket::per_second(100).queue(200);
 //! let quota = SharedLimiter::builder("mail", limit).when_down(WhenDown::Deny).build(&redis)?;
 //!
 //! let turn = quota.check("all").await;
@@ -170,4 +171,4 @@
 //! [`Redis::stats`]: crate::Redis::stats
 //! [`Redis::with_observer`]: crate::Redis::with_observer
 //! [`Redis::with_timeout`]: crate::Redis::with_timeout
-//! [`SharedLimiter::until_ready`]: crate::SharedLimiter::until_ready
+//! [`until_ready_within`]: crate::SharedLimiter::until_ready_within

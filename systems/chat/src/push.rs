@@ -166,7 +166,7 @@ impl Pushes {
         let Push { conversation, user, .. } = &push;
         // Wait for the sender's rate limit. This blocks a worker for only milliseconds, and the
         // fair queue gives the next free worker to whichever sender's turn it is.
-        self.limits.pushes.until_ready(&Client::current()).await;
+        self.limits.pushes.until_ready_unbounded(&Client::current()).await;
 
         // Look up the undelivered messages only now. Since this job was enqueued, the member may
         // have confirmed the messages, left the group, or blocked the sender.

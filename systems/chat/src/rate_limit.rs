@@ -133,7 +133,7 @@ impl<'a> Throttle<'a> {
 
         self.strikes += 1;
         if self.strikes >= MAX_STRIKES
-            || rejections.until_ready_n(self.user, replies).await.is_err()
+            || rejections.until_ready_within(self.user, replies, Duration::MAX).await.is_err()
         {
             return Admission::Close;
         }
@@ -145,7 +145,7 @@ impl<'a> Throttle<'a> {
         let cost = u32::try_from(bytes.div_ceil(1024)).unwrap_or(u32::MAX);
         // Ignore the result. The wait fails only if the cost exceeds the burst, and a frame is far
         // smaller than that.
-        let _ = self.limits.deliveries.until_ready_n(self.user, cost).await;
+        let _ = self.limits.deliveries.until_ready_within(self.user, cost, Duration::MAX).await;
     }
 
     /// Returns one token to the user's `commands` limit. This is used for the `publish` command,

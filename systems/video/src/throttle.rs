@@ -3,6 +3,8 @@
 //! The limit is a token bucket whose tokens are bytes. All downloads of a viewer share it, and the
 //! server limits how many downloads there can be.
 
+use std::time::Duration;
+
 use common::problem::invalid;
 use voussoir::ratelimit::{RateLimiter, TokenBucket};
 
@@ -51,7 +53,7 @@ impl ViewerLimits {
         for limit in &self.limits {
             // Ignore the result. The limiter only fails if `piece` exceeds the burst, and `piece`
             // is at most half of the burst.
-            _ = limit.bytes.until_ready_n(&self.viewer, piece as u32).await;
+            _ = limit.bytes.until_ready_within(&self.viewer, piece as u32, Duration::MAX).await;
         }
         piece
     }

@@ -300,7 +300,7 @@ async fn check_health<T>(server: Server, balancer: Balancer<T>) {
 
 fn until_ready(server: Server, limiter: RateLimiter) -> Call {
     new_call(async move |request| {
-        limiter.until_ready("key").await;
+        limiter.until_ready_unbounded("key").await;
         server.call(request).await
     })
 }

@@ -32,7 +32,7 @@ async fn nested_waits_in_a_buffered_stream_reach_the_full_rate_without_deadlock(
     {
         let limiter = limiter(limit);
         let fetch = async |page: u32| {
-            limiter.until_ready("all").await;
+            limiter.until_ready_unbounded("all").await;
             time::sleep(Duration::from_millis(20)).await;
             page
         };
@@ -59,15 +59,15 @@ async fn nested_waits_in_a_buffered_stream_reach_the_full_rate_without_deadlock(
 #[tokio::test(start_paused = true)]
 async fn an_unpolled_future_does_not_block_another_wait_in_the_same_task() {
     let limiter = limiter("10/s burst 1");
-    limiter.until_ready("all").await;
-    let mut held = pin!(limiter.until_ready("all"));
+    limiter.until_ready_unbounded("all").await;
+    let mut held = pin!(limiter.until_ready_unbounded("all"));
 
     tokio::select! {
         biased;
         () = &mut held => unreachable!("no token yet"),
         () = time::sleep(Duration::from_millis(10)) => {
             let start = Instant::now();
-            let ready = time::timeout(DAY, limiter.until_ready("all")).await;
+            let ready = time::timeout(DAY, limiter.until_ready_unbounded("all")).await;
             assert!(matches!(ready, Ok(())), "deadlock");
             // The next token arrives 90 ms after `start`. The limiter keeps that token for `held`
             // for 10 ms, and only then gives it to our second wait.
@@ -88,9 +88,9 @@ async fn an_unpolled_future_does_not_block_another_wait_in_the_same_task() {
 async fn an_unpolled_future_does_not_block_others_after_a_large_request_is_dropped() {
     let limiter = limiter("10/s burst 1000");
     limiter.force_consume("all", 1_000);
-    let mut large = Box::pin(limiter.until_ready_n("all", 1_000));
-    let mut held = pin!(limiter.until_ready("all"));
-    let mut third = pin!(limiter.until_ready("all"));
+    let mut large = Box::pin(limiter.until_ready_within("all", 1_000, Duration::MAX));
+    let mut held = pin!(limiter.until_ready_unbounded("all"));
+    let mut third = pin!(limiter.until_ready_unbounded("all"));
 
     tokio::select! {
         biased;
@@ -118,14 +118,14 @@ async fn a_consumer_that_stops_polling_its_stream_does_not_block_another_consume
         tokio::spawn(async move {
             time::sleep(Duration::from_millis(500)).await;
             for _ in 0..3 {
-                limiter.until_ready("all").await;
+                limiter.until_ready_unbounded("all").await;
             }
             start.elapsed()
         })
     };
 
     let pages = stream::iter(0..).then(async |page: u32| {
-        limiter.until_ready("all").await;
+        limiter.until_ready_unbounded("all").await;
         page
     });
     let mut pages = pin!(pages);
@@ -146,7 +146,7 @@ async fn a_consumer_that_stops_polling_its_stream_does_not_block_another_consume
 async fn joined_until_ready_futures_finish_without_deadlock() {
     let limiter = limiter("10/s burst 1");
     let start = Instant::now();
-    let wait = || limiter.until_ready("all");
+    let wait = || limiter.until_ready_unbounded("all");
     let joined = async { tokio::join!(wait(), wait(), wait(), wait(), wait()) };
     assert!(time::timeout(DAY, joined).await.is_ok(), "deadlock");
     assert_eq!(start.elapsed(), Duration::from_millis(400));
@@ -157,7 +157,8 @@ async fn joined_until_ready_futures_finish_without_deadlock() {
 #[tokio::test(start_paused = true)]
 async fn futures_that_are_polled_late_do_not_cause_a_burst() {
     let limiter = limiter("10/s burst 2");
-    let mut waiting: FuturesUnordered<_> = (0..20).map(|_| limiter.until_ready("all")).collect();
+    let mut waiting: FuturesUnordered<_> =
+        (0..20).map(|_| limiter.until_ready_unbounded("all")).collect();
 
     let mut served = Vec::new();
     while !waiting.is_empty() {
@@ -189,7 +190,7 @@ async fn futures_dropped_at_random_lose_no_tokens() {
                 let patience = patience(&mut random);
                 tokio::spawn(async move {
                     let key = number % 2;
-                    let ready = limiter.until_ready(&key);
+                    let ready = limiter.until_ready_unbounded(&key);
                     if number < 40 {
                         return time::timeout(patience, ready).await.is_ok();
                     }
@@ -240,7 +241,7 @@ fn threads_and_tasks_share_a_limiter() {
                 let limiter = limiter.clone();
                 let served = served.clone();
                 runtime.spawn(async move {
-                    limiter.until_ready("all").await;
+                    limiter.until_ready_unbounded("all").await;
                     served.fetch_add(1, Ordering::Relaxed);
                 })
             })

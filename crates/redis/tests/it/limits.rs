@@ -293,6 +293,6 @@ async fn remove_refund_and_force_consume_fail_while_redis_is_down() {
     limiter.reconfigure(options("9/day").when_down(local)).unwrap();
     let custom = ada.with_limit(TokenBucket::per_day(3));
     assert!(limiter.force_consume(&custom, 2).await.is_err());
-    limiter.until_ready(&custom).await;
+    limiter.until_ready_unbounded(&custom).await;
     assert!(!limiter.check(&custom).await.is_allowed());
 }
