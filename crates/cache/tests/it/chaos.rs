@@ -13,6 +13,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::sync::{Arc, OnceLock};
 use std::thread;
+use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::select;
@@ -186,7 +187,7 @@ impl Scene {
         if random.below(2) == 0 {
             builder = builder.ttl_by(|key: &Key, _| {
                 perhaps_panic(Code::Closure);
-                (key.0 % 7 == 6).then(|| SEC * (key.0 % 3) as u32)
+                if key.0 % 7 == 6 { SEC * (key.0 % 3) as u32 } else { Duration::MAX }
             });
         }
 

@@ -159,7 +159,7 @@ fn jitter_shortens_the_ttl_by_at_most_the_configured_fraction() {
 #[test]
 fn entries_can_have_their_own_ttl() {
     let clock = ManualClock::new();
-    let own = |_: &u8, ttl: &u64| (*ttl > 0).then(|| nanos(*ttl));
+    let own = |_: &u8, ttl: &u64| if *ttl > 0 { nanos(*ttl) } else { Duration::MAX };
     let builder = Cache::<u8, u64>::builder(10).ttl_by(own).ttl(nanos(50));
     let cache = builder.clock(&clock).build().unwrap();
 
@@ -170,6 +170,19 @@ fn entries_can_have_their_own_ttl() {
     assert_eq!((cache.get(&1), cache.get(&2)), (None, Some(0)));
     clock.advance(nanos(30));
     assert_eq!(cache.get(&2), None);
+}
+
+#[test]
+fn an_entrys_own_ttl_cannot_exceed_the_caches_ttl() {
+    for ttl in [Duration::ZERO, 60 * SEC] {
+        let clock = ManualClock::new();
+        let builder = Cache::<u8, u8>::builder(10).ttl(ttl).ttl_by(|_, _| 3600 * SEC);
+        let cache = builder.clock(&clock).build().unwrap();
+
+        cache.insert(1, 1);
+        clock.advance(ttl);
+        assert_eq!(cache.get(&1), None, "{ttl:?}");
+    }
 }
 
 #[test]
@@ -213,7 +226,7 @@ fn a_coarse_clock_expires_entries_early_by_at_most_its_lag_and_never_late() {
         let builder = match round % 3 {
             0 => builder.ttl(life),
             1 => builder.tti(life),
-            _ => builder.ttl_by(move |_, _| Some(life)),
+            _ => builder.ttl_by(move |_, _| life),
         };
         let cache = builder.keep_stale(life).background_timeout(10 * SEC).build().unwrap();
         clock.advance(random.up_to(SEC));
@@ -234,7 +247,7 @@ fn a_coarse_clock_expires_entries_early_by_at_most_its_lag_and_never_late() {
 #[test]
 fn changing_a_value_with_update_keeps_the_expiry_time_despite_the_ttl_by_option() {
     let clock = ManualClock::new();
-    let builder = Cache::<u8, u32>::builder(10).ttl_by(|_, &seconds| Some(seconds * SEC));
+    let builder = Cache::<u8, u32>::builder(10).ttl_by(|_, &seconds| seconds * SEC);
     let cache = builder.clock(&clock).build().unwrap();
 
     cache.insert(1, 60);
