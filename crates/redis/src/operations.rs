@@ -19,6 +19,10 @@
 //! limits for a key are stored together. Likewise, all of a client's idempotency keys are on one
 //! node.
 //!
+//! **Stop each node that you remove from a cluster, and give each cluster its own password.** The
+//! connection keeps asking the nodes that it has reached through the URL. If one of them comes to
+//! serve another cluster, calls silently go to either cluster, so locks and requests can repeat.
+//!
 //! **While a cluster migrates a slot** to another node, the locks and idempotency keys in that slot
 //! are unavailable. An attempt to take such a lock fails after 1 s, and a request with such a key
 //! gets status 503 after 1 s. Nothing is lost, and nothing runs twice.
@@ -137,10 +141,11 @@
 //! each of them.
 //!
 //! **A fleet whose TLS handshakes take Redis more than about 6 s in total may never connect**,
-//! because each process gives up and starts another handshake. To give the handshakes more time,
-//! use [`Redis::connect_lazy`], and call [`Redis::with_timeout`] with 30 s on a clone of the
-//! connection. Your checks keep their own timeout, but an unresponsive connection is then only
-//! replaced after 22.5 s, and a connection attempt can hang for 35 s.
+//! because each process gives up and starts another handshake. It can also stay down after Redis
+//! has answered with errors for 15 to 30 s, because all processes then [reconnect](#reconnecting).
+//! To give the handshakes more time, use [`Redis::connect_lazy`], and call [`Redis::with_timeout`]
+//! with 30 s on a clone of the connection. Your checks keep their own timeout, but an unresponsive
+//! connection is then only replaced after 22.5 s, and a connection attempt can hang for 35 s.
 //!
 //! **A limit with a queue** reserves a turn with one call, whereas [`until_ready_within`]
 //! makes every waiting process ask Redis for every token. The caller sleeps until its turn, which
