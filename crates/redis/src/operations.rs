@@ -11,7 +11,9 @@
 //! **With Sentinel**, the connection follows a failover within about a second. It uses whichever
 //! primary a majority of the sentinels in the URL report. If there is no majority, it stays with
 //! its current primary for as long as that server works. It never asks other sentinels, so list
-//! them by host name if their addresses can change.
+//! them by host name if their addresses can change, and restart your service if their password
+//! changes. **Alert on the warning `no sentinel names the primary`**: calls may still work, but the
+//! connection would miss a failover until it logs `a sentinel names the primary again`.
 //!
 //! **In a cluster**, a failed node affects only the data that it holds, provided that you set
 //! `cluster-require-full-coverage no`. Without that setting, the whole cluster refuses commands as

@@ -9,6 +9,7 @@ use voussoir_redis::{Redis, RedisError};
 use crate::deployment::{self, Certificates, LOGIN, replica_of, words};
 use crate::proxy::Proxy;
 use crate::server::{Server, free_port};
+use crate::visibility::Log;
 use crate::{eventually, options};
 
 /// After a planned failover, the old primary keeps accepting writes for several seconds. The client
@@ -86,6 +87,31 @@ async fn a_retired_sentinel_hides_a_failover_until_it_is_stopped() {
 
     drop(retired);
     eventually("the new primary is used", works).await;
+}
+
+#[tokio::test]
+async fn losing_all_sentinels_logs_one_warning_while_calls_still_work() {
+    let Some(primary) = Server::start(&[]) else { return };
+    let sentinel = sentinel_of(&primary);
+    sentinel.run("ACL SETUSER finder on >old +sentinel|get-master-addr-by-name");
+    let login = "sentinel_username=finder&sentinel_password=old";
+    let url = format!("redis+sentinel://127.0.0.1:{}/main?{login}", sentinel.port());
+    let redis = crate::patient(crate::try_connect(&url).await.unwrap());
+    let (log, _guard) = Log::start();
+
+    sentinel.run("ACL SETUSER finder resetpass >new");
+    sentinel.run("CLIENT KILL USER finder");
+    let is_logged = async || log.take_lines().concat().contains("WRONGPASS");
+    eventually("the reason is logged", is_logged).await;
+
+    // The client asks the sentinels at least once per second.
+    sleep(Duration::from_secs(2)).await;
+    assert_eq!(log.take_lines(), [""; 0]);
+    redis.publish("news", b"").await.unwrap();
+
+    sentinel.run("ACL SETUSER finder >old");
+    let is_logged = async || log.take_lines().concat().contains("names the primary again");
+    eventually("the recovery is logged", is_logged).await;
 }
 
 fn sentinel_of(primary: &Server) -> Server {
