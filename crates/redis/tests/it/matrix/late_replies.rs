@@ -162,7 +162,9 @@ async fn storing_records() -> Commands {
 
     let responses = claims.into_iter().map(|claim| async move {
         let Claim::Granted(keep) = claim else { panic!("the key was not granted") };
-        timeout(LATENCY, keep(b"paid".to_vec())).await.expect("a response awaits a late reply");
+        timeout(LATENCY, keep(Some(b"paid".to_vec())))
+            .await
+            .expect("a response awaits a late reply");
     });
     let (commands, _) = site.answer_late(join_all(responses)).await;
 

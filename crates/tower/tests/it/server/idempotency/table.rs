@@ -1,5 +1,5 @@
 //! Checks that a full `IdempotencyTable` reports exactly how long a request with a new idempotency
-//! key has to wait.
+//! key has to wait, and what happens to the key of a dropped claim.
 
 use std::time::Duration;
 
@@ -48,12 +48,26 @@ proptest! {
 
             let Claim::Granted(keep) = answer else { panic!("key {key} does not fit") };
             prop_assert!(table.used_bytes() <= capacity);
-            now(keep(vec![0; size]));
+            now(keep(Some(vec![0; size])));
         }
 
         clock.advance(retention * SECOND);
         prop_assert_eq!(table.used_bytes(), 0);
     }
+}
+
+#[test]
+fn a_dropped_grant_abandons_its_key_until_it_expires() {
+    let clock = ManualClock::new();
+    let table = IdempotencyTable::new(1 << 20, 1 << 20).retention(SECOND).clock(&clock);
+
+    // A claim that is canceled before its grant must leave the key free.
+    drop(table.claim(ClaimRequest::new("0", "0", MAX_RECORD)));
+    assert!(matches!(claim(&table, 0, 0), Claim::Granted(_)));
+    assert!(matches!(claim(&table, 0, 0), Claim::Abandoned));
+
+    clock.advance(SECOND);
+    assert_eq!(table.used_bytes(), 0);
 }
 
 #[test]
