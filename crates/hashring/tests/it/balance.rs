@@ -66,7 +66,7 @@ fn ring_and_maglev_use_as_much_memory_as_documented() {
     let of_ring = measure(|| ring = Ring::builder().nodes(nodes.clone()).build().ok());
     assert!((4300..4600).contains(&(of_ring.bytes_current / 1000)), "{of_ring:?}");
     let of_table = measure(|| table = Maglev::new(nodes.clone()).ok());
-    assert_eq!(of_table.bytes_current.try_into(), Ok(655_373 * 4 + 1000 * size_of::<Node>()));
+    assert_eq!(of_table.bytes_current.try_into(), Ok(65_537 * 4 + 1000 * size_of::<Node>()));
 }
 
 #[test]
