@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use voussoir_ratelimit::{FixedWindow, LeakyBucket, Limit, ManualClock, RateLimiter, TokenBucket};
+use voussoir_ratelimit::{LeakyBucket, Limit, ManualClock, RateLimiter, TokenBucket};
 
 #[test]
 fn a_limit_can_be_parsed_from_a_string() {
@@ -16,8 +16,6 @@ fn a_limit_can_be_parsed_from_a_string() {
         "fixed 100/min",
         "fixed 100/min anchored",
         "fixed 1000/day start 23h",
-        "fixed 100/min burst 300",
-        "fixed 1000/day burst 3000 start 23h",
         "sliding 100/min",
         "log 100/h",
         "unlimited",
@@ -60,8 +58,7 @@ fn parse_errors_name_the_column_and_what_is_expected() {
         ("leaky 5/s anchored", "option `anchored` at column 11: expected queue"),
         ("fixed 5/s start", "start `` at column 16: expected a duration"),
         ("fixed 5/s start 1h anchored", "option `anchored` at column 20: expected either"),
-        ("fixed 5/s burst 4", "number `4` at column 17: expected 5 to"),
-        ("fixed 5/s anchored burst 6", "option `burst` at column 20: expected either"),
+        ("fixed 5/s burst 4", "option `burst` at column 11: expected anchored, start"),
         ("sliding 5/0s", "period `0s` at column 11: expected 1ns to 10000d"),
         ("1/10001d", "period `10001d` at column 3: expected 1ns to 10000d"),
         ("log 5/s burst 5", "option `burst` at column 9: expected no more options"),
@@ -124,10 +121,6 @@ fn denial_messages_round_the_wait_up_to_milliseconds() {
 fn options_without_an_effect_do_not_make_two_limits_unequal() {
     let leaky = LeakyBucket::per_second(5);
     assert_eq!(leaky.queue(0), leaky);
-
-    let fixed = FixedWindow::per_minute(5);
-    assert_eq!(fixed.burst(9).anchored(), fixed.anchored());
-    assert_eq!(fixed.anchored().burst(9), fixed.anchored());
 }
 
 #[test]
@@ -135,7 +128,7 @@ fn a_limit_reports_its_capacity_and_refill_time() {
     for (text, capacity, seconds) in [
         ("10/min burst 25", 25, 150),
         ("leaky 10/min queue 4", 5, 30),
-        ("fixed 10/min burst 25", 25, 180),
+        ("fixed 10/min", 10, 60),
         ("log 10/min", 10, 60),
         ("0/min burst 5", 0, 0),
         ("unlimited", u32::MAX, 0),

@@ -57,7 +57,7 @@ async fn many_keys_with_10_000_custom_limits_agree_with_the_reference_model() {
 }
 
 /// Templates for limits, in which `N` stands for the count.
-const FORMS: [&str; 14] = [
+const FORMS: [&str; 13] = [
     "N/s",
     "N/2s burst 7",
     "N/s debt 9",
@@ -66,7 +66,6 @@ const FORMS: [&str; 14] = [
     "fixed N/s",
     "fixed N/s start 777ms",
     "fixed N/2s anchored",
-    "fixed N/s burst 30",
     "sliding N/s",
     "sliding N/2s",
     "log N/s",
