@@ -153,9 +153,12 @@ async fn a_bad_host_cannot_stall_a_crawler_that_limits_each_hosts_share_of_the_w
 #[derive(Clone, Hash)]
 struct Tenant(&'static str);
 
-fn layer_for_tenants() -> Result<PolicyLayer, Box<dyn Error>> {
-    const MAX_WAIT: Duration = Duration::from_millis(250);
-    let quota = TokenBucket::per_second(50);
+#[expect(clippy::items_after_statements, reason = "the macro checks the page before the constant")]
+fn layer_for_tenants(calls_per_second: u32) -> Result<PolicyLayer, Box<dyn Error>> {
+    as_shown_in! { "src/guide/quota.md":
+        const MAX_WAIT: Duration = Duration::from_secs(1);
+    }
+    let quota = TokenBucket::per_second(calls_per_second);
 
     as_shown_in! { "src/guide/quota.md":
         let policy = Policy::builder()
@@ -198,7 +201,7 @@ async fn a_tenant_that_floods_or_opens_long_streams_does_not_lock_out_another() 
         [(1_000, 10 * MS, Reply::Status(200)), (400, 25 * MS, Reply::Stream(30))]
     {
         let failed = async |honest_name| {
-            let layer = layer_for_tenants().unwrap();
+            let layer = layer_for_tenants(50).unwrap();
             let honest = failed_chats(&layer, honest_name, 64, 251 * MS, Reply::Stream(5));
             let greedy =
                 sleep(6 * SECOND).then(|()| failed_chats(&layer, "greedy", count, interval, reply));
@@ -212,10 +215,32 @@ async fn a_tenant_that_floods_or_opens_long_streams_does_not_lock_out_another() 
 
 #[tokio::test(start_paused = true)]
 async fn a_new_tenant_gets_only_one_stream_while_another_holds_many_long_ones() {
-    let layer = layer_for_tenants().unwrap();
+    let layer = layer_for_tenants(50).unwrap();
     let greedy = failed_chats(&layer, "greedy", 200, 25 * MS, Reply::Stream(30));
     let new =
         sleep(6 * SECOND).then(|()| failed_chats(&layer, "new", 3, 100 * MS, Reply::Stream(5)));
 
     assert_eq!(tokio::join!(greedy, new), (40, 2));
+}
+
+/// Each busy tenant sends one request after another, and a quiet tenant one every two seconds.
+#[tokio::test(start_paused = true)]
+async fn the_wait_protects_a_quiet_tenant_from_eight_busy_ones() {
+    let failed = async |layer: PolicyLayer| {
+        let worker = async |tenant| loop {
+            failed_chats(&layer, tenant, 1, MS, Reply::Status(200)).await;
+        };
+        let tenants = ["a", "b", "c", "d", "e", "f", "g", "h"];
+        let busy = join_all(tenants.map(worker));
+
+        tokio::select! {
+            biased;
+            failed = failed_chats(&layer, "quiet", 30, 2_030 * MS, Reply::Status(200)) => failed,
+            _ = busy => unreachable!("the workers never stop"),
+        }
+    };
+    assert_eq!(failed(layer_for_tenants(10).unwrap()).await, 0);
+
+    // At this quota, the same wait covers only two calls.
+    assert!(failed(layer_for_tenants(2).unwrap()).await >= 5);
 }
