@@ -12,8 +12,8 @@ use http_body::Frame;
 use http_body_util::{BodyExt, StreamBody};
 use tokio::task::yield_now;
 use tower::{BoxError, Layer, Service, ServiceExt, service_fn};
-use voussoir_breaker::{AttemptError, BreakerState};
-use voussoir_tower::ReplayBody;
+use voussoir_breaker::{AttemptError, BreakerState, CircuitBreaker, Policy};
+use voussoir_tower::{PolicyLayer, ReplayBody};
 
 use super::clients::{get, hyper, poll_and_drop, with_breaker};
 use super::server::{Reply, TestServer};
@@ -36,6 +36,34 @@ async fn statuses_such_as_404_and_429_do_not_open_the_breaker() {
     }
     let refusal = Reply::RetryAfter(503, "1".into());
     assert_eq!(state_after(refusal).await, BreakerState::Closed);
+}
+
+/// One request in 100 fails, and the others find nothing. If the breaker merely ignored those
+/// answers, it would see only failures, and open.
+#[tokio::test(start_paused = true)]
+async fn not_found_counts_as_a_success_between_stray_failures() {
+    for is_grpc in [false, true] {
+        let policy = Policy::builder().no_timeout().breaker(CircuitBreaker::builder());
+        let layer = PolicyLayer::new(policy.build().unwrap());
+
+        for number in 0..3_000 {
+            let server = service_fn(move |_: Request<_>| async move {
+                tokio::time::sleep(Duration::from_millis(2)).await;
+                let head = Response::builder();
+                let head = match number % 100 {
+                    0 => head.status(500),
+                    _ if is_grpc => {
+                        head.header("content-type", "application/grpc").header("grpc-status", 5)
+                    }
+                    _ => head.status(404),
+                };
+                head.body(Body::empty())
+            });
+
+            let result = layer.layer(server).oneshot(get("http://api.example/")).await;
+            assert!(result.is_ok(), "request {number} was rejected (gRPC: {is_grpc})");
+        }
+    }
 }
 
 #[tokio::test]
