@@ -142,6 +142,9 @@ pub struct Balance {
     pub load_bound: Option<f64>,
     /// The name of the cookie that keeps sending a client to the same upstream (sticky sessions).
     pub cookie: Option<String>,
+    /// The share of healthy upstreams, from 0 to 1, below which the gateway ignores ejections and
+    /// health checks (fail open).
+    pub panic_below: f64,
     /// The zone that this gateway runs in. Unless `hash` is set, upstreams in the same zone are
     /// preferred.
     pub zone: Option<String>,
