@@ -34,7 +34,9 @@ pub fn app(db: sqlx::SqlitePool, timeout: Duration) -> Router {
     let proxy = TrustedProxies::networks(["127.0.0.1/32".parse().expect("a valid network")]);
     let limiter = RateLimiter::new(TokenBucket::per_second(10).burst(100));
     let rate_limit = RateLimitLayer::new(limiter).clients(ClientSource::new(proxy));
-    let bulkhead = BulkheadLayer::new(Bulkhead::builder(8).queue(1000, timeout).build());
+    // Leave half of the time for the work. Otherwise, each request in an overload would get its
+    // permit just before its timeout, and none would finish.
+    let bulkhead = BulkheadLayer::new(Bulkhead::builder(8).queue(1000, timeout / 2).build());
     let timeout = TimeoutLayer::new(timeout);
     let once = IdempotencyLayer::by_key(IdempotencyTable::new(256 << 20, 4 << 20), |request| {
         Some(request.extensions.get::<Customer>()?.name.as_str().into())
