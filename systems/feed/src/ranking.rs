@@ -58,8 +58,9 @@ impl Ranking {
     pub(crate) fn new(timeout: Duration, registry: &mut Registry) -> Result<Self, Error> {
         // Rank at most two feeds at a time. SQLite has four read connections, so this leaves two
         // for chronological feeds. The queue can be short, because a rejected reader still gets the
-        // chronological feed.
-        let bulkhead = Bulkhead::builder(2).queue(64, timeout).build();
+        // chronological feed. The wait gets only half of the time, or each ranking in an overload
+        // would start just before its timeout, and none would finish.
+        let bulkhead = Bulkhead::builder(2).queue(64, timeout / 2).build();
         let policy = Policy::builder().timeout(timeout).build()?;
 
         let fallbacks = Counter::default();
@@ -217,4 +218,32 @@ fn decay() -> Decay {
 
 fn nanos(millis: i64) -> Nanos {
     Nanos::from_millis(millis.try_into().unwrap_or(0))
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::future::join_all;
+    use tokio::time::sleep;
+
+    use super::*;
+
+    const MS: Duration = Duration::from_millis(1);
+
+    /// For 10 s, readers ask for 100 rankings per second, although there is only time for 40.
+    #[tokio::test(start_paused = true)]
+    async fn rankings_still_finish_in_an_overload() {
+        let ranking = Ranking::new(200 * MS, &mut Registry::default()).unwrap();
+        let is_ranked = async |reader: u32| {
+            sleep(reader * 10 * MS).await;
+            let rank = async {
+                let _permit = ranking.bulkhead.for_key(&reader).acquire_async().await?;
+                sleep(50 * MS).await;
+                Ok::<_, Error>(())
+            };
+            ranking.policy.call_once_async(rank).await.is_ok()
+        };
+
+        let ranked = join_all((0..1_000).map(is_ranked)).await.into_iter().filter(|it| *it).count();
+        assert!(ranked >= 380, "{ranked}");
+    }
 }
