@@ -7,11 +7,12 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use common::Error;
 use parking_lot::Mutex;
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::time::timeout;
 use voussoir::quorum::{Actor, Clock, HintStore, TombstoneGc};
 
 use crate::db::{MetadataStore, START_EMPTY, Store};
-use crate::error::{Failure, Outcome};
+use crate::error::{Failure, Outcome, unavailable};
 use crate::failure_detector::Links;
 use crate::message::{Progress, Reasons, Request, Response, Status};
 use crate::metrics::Metrics;
@@ -26,6 +27,10 @@ const HINT_WINDOW: Duration = Duration::from_secs(3 * 3600);
 
 /// The maximum size of the hints for one node, in bytes. A hint holds a key, but no value.
 const HINT_BYTES: usize = 16 << 20;
+
+/// The longest time that a read or write waits while the node is busy. A command keeps waiting
+/// after its client has left, so without this limit, retries would make the backlog ever longer.
+const MAX_WAIT: Duration = Duration::from_secs(10);
 
 /// A node of the cluster.
 pub(crate) struct Node {
@@ -48,7 +53,7 @@ pub(crate) struct Node {
     pub(crate) hints: Mutex<HintStore<NodeId, Bytes>>,
     /// Limits the concurrent reads and writes of all clients together. Excess operations wait here.
     /// If they queued up at other nodes instead, they would time out and be reported as failures.
-    pub(crate) running: Semaphore,
+    running: Semaphore,
     /// Held during anti-entropy, because two concurrent runs would copy the same records.
     pub(crate) comparing: tokio::sync::Mutex<()>,
     pub(crate) tombstones: TombstoneGc,
@@ -90,6 +95,12 @@ impl Node {
     /// Returns the current topology.
     pub(crate) fn topology(&self) -> Arc<Topology> {
         self.metadata.topology()
+    }
+
+    /// Waits until the node has room for another read or write.
+    pub(crate) async fn admit(&self) -> Outcome<SemaphorePermit<'_>> {
+        let permit = timeout(MAX_WAIT, self.running.acquire()).await;
+        permit.ok().and_then(Result::ok).ok_or_else(|| unavailable("this node is overloaded"))
     }
 
     /// Runs an operation, and retries it if it was rejected during a membership change.
@@ -229,5 +240,28 @@ impl Node {
         let now = Clock::system().now();
         let hints = self.hints.lock();
         hints.targets().map(|target| (target.clone(), hints.pending(now, target).count())).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::db::Disk;
+    use crate::message::Consistency;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_busy_node_refuses_a_read_after_the_maximum_wait() {
+        let directory = tempfile::tempdir().unwrap();
+        let me = NodeId::from("a");
+        let (disk, _) = Disk::open(directory.path()).unwrap();
+        let keys = disk.verify().unwrap();
+        let store = Store::start(disk, me.clone(), keys).unwrap();
+        let node = Node::new(&me, store, Members::default().with("a", Up), HINT_WINDOW).unwrap();
+        node.running.forget_permits(usize::MAX);
+
+        let key = Bytes::from("key");
+        let read = node.read(&key, Consistency::default(), Arc::new(()));
+        let result = timeout(2 * MAX_WAIT, read).await.expect("the read is still waiting");
+        assert_eq!(result.err(), Some(unavailable("this node is overloaded")));
     }
 }

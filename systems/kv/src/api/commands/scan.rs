@@ -55,7 +55,7 @@ pub(super) async fn count(node: &Node) -> Outcome<Reply> {
 /// Sends a task to all nodes, and returns their responses. Fails if more than one node does not
 /// answer, because those nodes could hold the only two copies of a key.
 async fn ask_all(node: &Node, topology: Arc<Topology>, task: Task) -> Outcome<Vec<Response>> {
-    let _running = node.running.acquire().await;
+    let _running = node.admit().await?;
 
     let (up, mut missing): (Vec<_>, Vec<_>) =
         topology.nodes.iter().cloned().partition(|to| node.links.is_up(to));
