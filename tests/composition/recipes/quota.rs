@@ -223,14 +223,15 @@ async fn a_new_tenant_gets_only_one_stream_while_another_holds_many_long_ones() 
     assert_eq!(tokio::join!(greedy, new), (40, 2));
 }
 
-/// Each busy tenant sends one request after another, and a quiet tenant one every two seconds.
+/// Seven busy tenants have one worker each, and the eighth has 20. A quiet tenant sends a request
+/// about every two seconds.
 #[tokio::test(start_paused = true)]
 async fn the_wait_protects_a_quiet_tenant_from_eight_busy_ones() {
     let failed = async |layer: PolicyLayer| {
         let worker = async |tenant| loop {
             failed_chats(&layer, tenant, 1, MS, Reply::Status(200)).await;
         };
-        let tenants = ["a", "b", "c", "d", "e", "f", "g", "h"];
+        let tenants = ["a", "b", "c", "d", "e", "f", "g"].into_iter().chain(["greedy"; 20]);
         let busy = join_all(tenants.map(worker));
 
         tokio::select! {
