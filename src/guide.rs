@@ -16,6 +16,9 @@ pub mod rate_limits_in_other_frameworks {}
 #[doc = include_str!("guide/service.md")]
 pub mod call_an_unreliable_service {}
 #[doc = include_str!("rustdoc-links.txt")]
+#[doc = include_str!("guide/queries.md")]
+pub mod retry_database_queries {}
+#[doc = include_str!("rustdoc-links.txt")]
 #[doc = include_str!("guide/quota.md")]
 pub mod call_an_api_with_a_quota {}
 #[doc = include_str!("rustdoc-links.txt")]
