@@ -40,8 +40,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use http::header::{
-    AGE, AUTHORIZATION, CONTENT_LENGTH, CONTENT_LOCATION, COOKIE, IF_MATCH, IF_RANGE,
-    IF_UNMODIFIED_SINCE, LOCATION, RANGE, UPGRADE,
+    AGE, CONTENT_LENGTH, CONTENT_LOCATION, IF_MATCH, IF_RANGE, IF_UNMODIFIED_SINCE, LOCATION,
+    RANGE, UPGRADE,
 };
 use http::{HeaderMap, Method, Request, Response, StatusCode};
 use http_body::Body;
@@ -160,9 +160,9 @@ where
     Ok(response.map(CachedBody::from))
 }
 
-/// Returns whether this request may get the same response as others.
+/// Returns whether a request without credentials may get the same response as others.
 fn is_shareable<A: Body>(request: &Request<A>) -> bool {
-    let names = [AUTHORIZATION, COOKIE, RANGE, UPGRADE, IF_MATCH, IF_UNMODIFIED_SINCE, IF_RANGE];
+    let names = [RANGE, UPGRADE, IF_MATCH, IF_UNMODIFIED_SINCE, IF_RANGE];
     let is_special = names.iter().any(|name| request.headers().contains_key(name));
     // A request with a body bypasses the cache, because the response may depend on the body, which
     // is not part of the cache key. Do not trust a length that comes from the client: in HTTP/2, it

@@ -33,6 +33,8 @@ const ROUTES: &str = r#"
     name = "plain"
 "#;
 
+const CREDENTIALS: [&str; 3] = ["authorization", "cookie", "x-partner-token"];
+
 /// Starts an upstream that answers its first request with `1`, its second with `2`, and so on. The
 /// responses are cacheable.
 async fn counting_server() -> Upstream {
@@ -89,13 +91,46 @@ async fn requests_with_api_keys_or_cookies_for_the_upstream_bypass_the_cache() {
 }
 
 #[tokio::test]
-async fn a_token_header_added_by_the_route_does_not_disable_caching() {
-    let server = counting_server().await;
-    let route = "[[route]]\ncache = true\nrequest_headers = { x-partner-token = 'secret' }";
-    let gateway = gateway(route, &[server.address]).await;
+async fn credentials_that_the_route_sets_do_not_disable_caching() {
+    for name in CREDENTIALS {
+        let server = counting_server().await;
+        let route = format!("[[route]]\ncache = true\nrequest_headers.{name} = 'secret'");
+        let gateway = gateway(&route, &[server.address]).await;
 
-    for _ in 0..2 {
-        assert_eq!(get(&gateway, "/").await.body, "1");
+        for _ in 0..2 {
+            assert_eq!(get(&gateway, "/").await.body, "1", "{name}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_clients_credentials_stay_private_beside_the_routes() {
+    // The response names all credentials that have reached the server, and claims to be cacheable.
+    let server = Upstream::start(|request| {
+        let values = CREDENTIALS.iter().flat_map(|name| request.headers().get_all(*name));
+        let mut values: Vec<_> = values.map(|value| value.to_str().unwrap()).collect();
+        values.sort_unstable();
+        let body = full(values.join(" "));
+        async { Response::builder().header("cache-control", "max-age=600").body(body).unwrap() }
+    })
+    .await;
+
+    for of_route in CREDENTIALS {
+        let route = format!("[[route]]\ncache = true\nrequest_headers.{of_route} = 'route'");
+        let gateway = gateway(&route, &[server.address]).await;
+
+        for of_client in CREDENTIALS {
+            let path = format!("/{of_client}");
+            // Ada comes before a response is stored, and Bob afterward.
+            for client in ["ada", "bob"] {
+                let request = request(&path).header(of_client, client).body(full("")).unwrap();
+                let is_replaced = of_client == of_route;
+                let expected = if is_replaced { "route" } else { &format!("{client} route") };
+
+                assert_eq!(read(send(&gateway, request).await).await.body, expected);
+                assert_eq!(get(&gateway, &path).await.body, "route", "{of_route}, {of_client}");
+            }
+        }
     }
 }
 
