@@ -1,6 +1,7 @@
 //! A small shop that shows where voussoir's server layers go among other middleware.
 
 pub mod accounts;
+pub mod errors;
 pub mod orders;
 pub mod products;
 
@@ -8,8 +9,9 @@ use std::time::Duration;
 
 use axum::body::{Body, Bytes};
 use axum::http::{HeaderValue, Request, StatusCode, header::CACHE_CONTROL, request::Parts};
+use axum::middleware::{map_request, map_response};
 use axum::response::{ErrorResponse, Html};
-use axum::{Extension, Router, middleware::map_request, routing::get, routing::post};
+use axum::{Extension, Router, routing::get, routing::post};
 use axum_login::AuthManagerLayerBuilder;
 use tower_http::{compression::CompressionLayer, cors::Any, cors::CorsLayer, csrf::CsrfLayer};
 use tower_http::{services::ServeDir, set_header::SetResponseHeaderLayer};
@@ -65,8 +67,9 @@ pub fn app(db: sqlx::SqlitePool, timeout: Duration) -> Router {
     let private =
         login.merge(orders).route_layer((cache_control("no-store"), CsrfLayer::new(), sessions));
     let cors = CorsLayer::new().allow_origin(Any);
+    let error_pages = map_response(errors::explain);
     let routes = public.merge(private).layer(catalog);
-    routes.layer((cors, CompressionLayer::new(), rate_limit)).with_state(state)
+    routes.layer((cors, CompressionLayer::new(), error_pages, rate_limit)).with_state(state)
 }
 
 /// Returns a layer that gives responses a default `Cache-Control` header.

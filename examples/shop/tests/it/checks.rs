@@ -30,6 +30,9 @@ pub fn browsers_can_read_all_responses(visitors: &[&Visitor]) {
     // Status 502 comes from a proxy, which adds no CORS headers.
     for visit in visits.filter(|visit| visit.status != 502) {
         assert!(visit.headers.contains_key("access-control-allow-origin"), "no CORS: {visit:?}");
+
+        let is_empty = visit.headers.get("content-length").is_some_and(|length| length == "0");
+        assert!(visit.status < 400 || !is_empty, "an empty error page: {visit:?}");
     }
 }
 

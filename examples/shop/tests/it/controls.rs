@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use axum::routing::{get, post};
-use axum::{Extension, Router, middleware::map_request};
+use axum::{Extension, Router, middleware::map_request, middleware::map_response};
 use axum_login::AuthManagerLayerBuilder;
 use shop::accounts::{self, Customer, Customers};
-use shop::{cache_control, orders, products};
+use shop::{cache_control, errors, orders, products};
 use sqlx::{Sqlite, SqlitePool};
 use tower_http::compression::CompressionLayer;
 use tower_http::cors::{Any, CorsLayer};
@@ -60,6 +60,7 @@ impl Routes {
         let orders = self.orders.route_layer((map_request(accounts::authenticate), transaction));
         let private = self.login.merge(orders).route_layer((cache_control("no-store"), sessions));
         let cors = CorsLayer::new().allow_origin(Any);
-        self.public.merge(private).layer((cors, CompressionLayer::new(), catalog)).with_state(state)
+        let outer = (cors, CompressionLayer::new(), map_response(errors::explain), catalog);
+        self.public.merge(private).layer(outer).with_state(state)
     }
 }

@@ -19,7 +19,7 @@ mod visitor;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use futures_util::future::join_all;
+use futures_util::future::{join_all, select_all};
 use reqwest::Method;
 use test_support::size;
 use tokio::runtime::Runtime;
@@ -85,6 +85,58 @@ async fn each_order_form_pays_once() {
             assert_eq!(receipt.unwrap().message(), format!("ada has paid for order {number}"));
         }
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn another_site_cannot_pay_with_a_customers_cookie() {
+    let site = healthy_site().await;
+    let mut ada = Visitor::new(&site, "ada", false);
+    ada.sign_in().await;
+
+    for (name, value, status, orders) in [
+        ("origin", "https://evil.example", 403, 0),
+        ("sec-fetch-site", "cross-site", 403, 0),
+        ("sec-fetch-site", "same-origin", 200, 1),
+    ] {
+        let order = ada.post("/orders?key=1", "product=chisel".into()).header(name, value);
+        assert_eq!(Visit::try_make(order).await.unwrap().status, status, "{value}");
+
+        let count = sqlx::query_scalar::<_, i64>("SELECT count(*) FROM orders");
+        assert_eq!(count.fetch_one(&site.db).await.unwrap(), orders, "{value}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_used_form_says_that_its_first_order_may_be_paid() {
+    let site = healthy_site().await;
+    let mut ada = Visitor::new(&site, "ada", false);
+    ada.sign_in().await;
+
+    let order = |product| Visit::try_make(ada.post("/orders?key=1", format!("product={product}")));
+    assert_eq!(order("chisel").await.unwrap().status, 200);
+
+    let refusal = order("mallet").await.unwrap();
+    assert_eq!(refusal.status, 422);
+    assert_eq!(refusal.headers["content-type"], "text/html; charset=utf-8");
+    assert!(refusal.message().contains("may be paid"), "{refusal:?}");
+}
+
+/// The test takes all database connections, so eight requests hold the bulkhead's permits until
+/// they time out. The others must not wait until those permits are free.
+#[tokio::test(flavor = "multi_thread")]
+async fn queued_requests_are_refused_long_before_their_timeout() {
+    const TIMEOUT: Duration = Duration::from_secs(8);
+
+    let history = History { transport: Transport::Http1, ..History::generate(0) };
+    let site = Site::start(|db, _| shop::app(db, TIMEOUT), &history).await.unwrap();
+    let pool_size = site.db.options().get_max_connections();
+    let _connections = join_all((0..pool_size).map(|_| site.db.acquire())).await;
+
+    let guest = Visitor::new(&site, "ada", false);
+    let visit = |_| Box::pin(Visit::try_make(guest.request(Method::GET, "/products")));
+    let first = timeout(TIMEOUT * 7 / 8, select_all((0..12).map(visit)));
+    let (refusal, ..) = first.await.expect("all requests are still waiting");
+    assert_eq!(refusal.unwrap().status, 503);
 }
 
 #[tokio::test(flavor = "multi_thread")]
