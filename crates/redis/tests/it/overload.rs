@@ -78,27 +78,42 @@ async fn the_limit_stays_exact_during_a_flood_with_the_default_timeouts() {
     flood_two_processes([process().await, process().await], 1_024).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+/// The flood takes eight round trips, and the queue timeout allows only six. Both times are long
+/// compared with the CPU time of the checks, so that the result does not depend on the machine.
+#[tokio::test]
 async fn checks_for_a_flooded_key_are_denied_at_the_queue_timeout_but_other_keys_still_work() {
+    const CHECKS: usize = 2_048;
+    const ROUND_TRIP: Duration = Duration::from_millis(700);
+
     let Some(server) = Server::start(&[]) else { return };
-    let proxy = Proxy::start(server.port(), LATENCY * 2).await;
 
     for (name, when_down) in [("allow", WhenDown::Allow), ("local", WhenDown::default())] {
-        let redis = process(&proxy, TIMEOUT).await;
+        let proxy = Proxy::start(server.port(), Duration::ZERO).await;
+        let redis = process(&proxy, 6 * ROUND_TRIP).await.with_timeout(6 * ROUND_TRIP);
+        proxy.set_latency(ROUND_TRIP);
+
         let plan = crate::plan("default", "100000/365day");
         let limiter =
             SharedLimiter::builder(name, plan).when_down(when_down).build(&redis).unwrap();
         let others = async {
-            tokio::time::sleep(LATENCY * 2).await;
             let lock = SharedLock::new(&redis);
             let (decision, job) = tokio::join!(limiter.check("bob"), lock.run("job", async |_| ()));
             assert!(decision.is_allowed() && job.is_ok(), "{name}: {decision:?} {job:?}");
         };
 
-        let (admitted, ()) = tokio::join!(admitted(&limiter, one_key()), others);
+        // Queue the whole flood before the connection's task, which shares our thread, can send any
+        // of it. A busy machine would otherwise start the checks no faster than Redis answers them,
+        // so that none would have to wait.
+        let mut flood: Vec<_> = (0..CHECKS).map(|_| Box::pin(limiter.check("flood"))).collect();
+        for check in &mut flood {
+            assert!(poll!(check).is_pending());
+        }
+
+        let (decisions, ()) = tokio::join!(join_all(flood), others);
+        let admitted = decisions.iter().filter(|decision| decision.is_allowed()).count();
         let stats = redis.stats();
-        assert!(admitted < FLOOD, "{name}: the queue timeout has not expired");
-        assert_eq!(admitted as u64 + stats.overloaded_calls, FLOOD as u64, "{name}");
+        assert!(admitted < CHECKS, "{name}: the queue timeout has not expired: {stats:?}");
+        assert_eq!(admitted as u64 + stats.overloaded_calls, CHECKS as u64, "{name}");
         assert_eq!((stats.outages, stats.fallback_decisions), (0, 0), "{name}");
     }
 }
