@@ -8,7 +8,7 @@
 use alloc::sync::Arc;
 use core::cell::Cell;
 use core::convert::Infallible;
-use core::sync::atomic::{AtomicU64, Ordering};
+use core::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use core::time::Duration;
 use std::path::Path;
 use std::sync::LazyLock;
@@ -61,6 +61,7 @@ fn cases(inputs: &Inputs) -> Vec<Case> {
     cases.extend([replace(feed), weighted_churn(feed)]);
     cases.extend(blocking_loads(feed));
     cases.extend(async_loads(feed));
+    cases.extend(async_lookups(feed));
     cases.extend(small_churn(&Feed::new(inputs.small)));
     cases.extend(
         [Eviction::S3Fifo, Eviction::TinyLfu].map(|policy| memory(policy, inputs.large * 10)),
@@ -172,6 +173,28 @@ fn async_loads(feed: &Feed) -> [Case; 2] {
     moka.run(Span { first: 0, count: feed.capacity });
 
     [quick, moka].map(|peer| against("async load", ours(), peer))
+}
+
+/// Like [`async_loads`], but with the trace of the "read-through" benchmarks, in which most calls
+/// hit. This is how a service typically uses a cache.
+fn async_lookups(feed: &Feed) -> [Case; 2] {
+    let ours = || {
+        let cache = Cache::new(feed.capacity as u64);
+        feed.replaying("voussoir", async move |key| {
+            cache.get_or_load_async(&key, async_query).await.is_ok()
+        })
+    };
+
+    let quick = Quick::new(feed.capacity);
+    let quick = feed.replaying("quick_cache", async move |key| {
+        quick.get_or_insert_async(&key, async_query(key)).await.is_ok()
+    });
+
+    let moka = moka::future::Cache::new(feed.capacity as u64);
+    let moka = feed
+        .replaying("moka", async move |key| moka.try_get_with(key, async_query(key)).await.is_ok());
+
+    [quick, moka].map(|peer| against("async lookup on a trace", ours(), peer))
 }
 
 fn against(task: &str, ours: Contestant, peer: Contestant) -> Case {
@@ -320,6 +343,26 @@ impl Feed {
             cache.put(key);
         }
         cache
+    }
+
+    /// Returns a contestant that looks up the keys of `through` in order. It has already made
+    /// enough lookups to fill its cache.
+    fn replaying(
+        &self,
+        name: &str,
+        look_up: impl AsyncFn(u64) -> bool + Send + Sync + 'static,
+    ) -> Contestant {
+        let keys = Arc::clone(&self.through);
+        let position = AtomicUsize::new(0);
+        let contestant = Contestant::calling(name, async move || {
+            // Only one thread runs this, so keep the cost of an atomic addition out of the result.
+            let at = position.load(Ordering::Relaxed);
+            position.store((at + 1) % LENGTH, Ordering::Relaxed);
+            look_up(keys[at]).await
+        });
+
+        contestant.run(Span { first: 0, count: 10 * self.capacity });
+        contestant
     }
 
     fn shared<T: Shared>(&self, name: &str, work: Work, cache: T) -> Contestant {
