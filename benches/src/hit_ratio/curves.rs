@@ -2,13 +2,16 @@
 
 use core::fmt::Write as _;
 
+use crate::svg::color::{BLUE, GRAY, GREEN, PURPLE, RED, YELLOW};
 use crate::svg::{Picture, WIDTH};
 
-const PANEL: (f64, f64) = (300.0, 190.0);
-const PLOT: (f64, f64) = (230.0, 140.0);
+const PANEL: (f64, f64) = (310.0, 260.0);
+const PLOT: (f64, f64) = (265.0, 210.0);
 
-/// The dash pattern of each cache's line, in the order of `names`.
-const DASHES: [&str; 7] = ["", "7 3", "2 3", "7 3 2 3", "1 4", "12 4", "4 2 1 2"];
+/// The color and the dash pattern of each cache's line, in the order of `names`. The lists have
+/// different lengths, so that further caches get new combinations.
+const COLORS: [&str; 6] = [BLUE, RED, GREEN, PURPLE, YELLOW, GRAY];
+const DASHES: [&str; 7] = ["", "7 3", "3 2", "", "7 3 2 3", "2 4", "12 4"];
 
 /// The hit ratios of all caches in percent, for each capacity.
 type Rows = Vec<(u64, Vec<f64>)>;
@@ -31,7 +34,7 @@ pub fn draw(names: &[&str], traces: &[(String, Rows)]) -> String {
     for (place, name) in names.iter().enumerate() {
         let x = (place % 4) as f64 * 160.0;
         let y = (place / 4) as f64 * 20.0 + 14.0;
-        picture.line([(x, y - 4.0), (x + 34.0, y - 4.0)], DASHES[place % DASHES.len()]);
+        line(&mut picture, place, [(x, y - 4.0), (x + 34.0, y - 4.0)]);
         picture.text(x + 40.0, y, "start", name);
     }
 
@@ -48,21 +51,29 @@ fn panel(picture: &mut Picture, (left, top): (f64, f64), trace: &str, rows: &Row
     let (Some(first), Some(last)) = (rows.first(), rows.last()) else { return };
     let highest = rows.iter().flat_map(|(_, ratios)| ratios).copied().fold(1.0, f64::max);
     let ceiling = (highest / 10.0).ceil() * 10.0;
+    let lowest = rows.iter().flat_map(|(_, ratios)| ratios).copied().fold(ceiling - 1.0, f64::min);
+    let floor = (lowest / 10.0).floor() * 10.0;
     let range = (last.0 as f64 / first.0 as f64).ln().max(f64::MIN_POSITIVE);
     let x = |capacity: u64| left + (capacity as f64 / first.0 as f64).ln() / range * PLOT.0;
-    let y = |percent: f64| top + PLOT.1 * (1.0 - percent / ceiling);
+    let y = |percent: f64| top + PLOT.1 * (ceiling - percent) / (ceiling - floor);
 
     picture.text(left, top - 8.0, "start", trace);
-    for percent in [0.0, ceiling / 2.0, ceiling] {
+    for percent in [floor, floor.midpoint(ceiling), ceiling] {
         picture.rule((left, y(percent)), (left + PLOT.0, y(percent)));
         picture.text(left - 6.0, y(percent) + 4.0, "end", &format!("{percent:.0}%"));
     }
     for (capacity, anchor) in [(first.0, "start"), (last.0, "end")] {
-        picture.text(x(capacity), top + PLOT.1 + 18.0, anchor, &capacity.to_string());
+        picture.text(x(capacity), top + PLOT.1 + 18.0, anchor, &format!("{capacity} entries"));
     }
 
     for column in 0..first.1.len() {
         let points = rows.iter().map(|(capacity, ratios)| (x(*capacity), y(ratios[column])));
-        picture.line(points, DASHES[column % DASHES.len()]);
+        line(picture, column, points);
     }
+}
+
+/// Draws a line in the style of the cache with this index.
+fn line(picture: &mut Picture, cache: usize, points: impl IntoIterator<Item = (f64, f64)>) {
+    let dashes = DASHES[cache % DASHES.len()];
+    picture.in_color(COLORS[cache % COLORS.len()], |picture| picture.line(points, dashes));
 }
