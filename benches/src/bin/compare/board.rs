@@ -10,13 +10,13 @@ use voussoir_benches::harness::row::Unit;
 #[derive(Deserialize, Serialize)]
 pub(crate) struct Board {
     machine: String,
-    rows: Vec<Row>,
+    pub(crate) rows: Vec<Row>,
 }
 
 /// One benchmark result, with only the fields that `docs/COMPARE.md` needs.
 #[derive(Clone, Deserialize, Serialize)]
 pub(crate) struct Row {
-    area: String,
+    pub(crate) area: String,
     case: String,
     pub(crate) unit: Unit,
     pub(crate) ours: f64,
@@ -29,8 +29,33 @@ impl Row {
     /// Returns our figure divided by the best competitor's figure. For a rate, the ratio is
     /// inverted, so that lower is better in every unit.
     pub(crate) fn cost_ratio(&self) -> Option<f64> {
-        let best = self.best.filter(|best| *best > 0.0)?;
+        let best = self.best?;
+        // Both figures can be 0, for example if they count allocations.
+        if best == 0.0 && self.ours == 0.0 {
+            return Some(1.0);
+        }
         Some(if self.unit.is_rate() { best / self.ours } else { self.ours / best })
+    }
+}
+
+/// How voussoir fares against the best competitor.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) enum Verdict {
+    Win,
+    /// The cost ratio is within 10% of 1.
+    Tie,
+    Loss,
+}
+
+impl Verdict {
+    pub(crate) const ALL: [Self; 3] = [Self::Win, Self::Tie, Self::Loss];
+
+    pub(crate) fn of(cost_ratio: f64) -> Self {
+        match cost_ratio {
+            ..0.9 => Self::Win,
+            0.9..=1.1 => Self::Tie,
+            _ => Self::Loss,
+        }
     }
 }
 
@@ -66,9 +91,16 @@ impl Board {
         }
     }
 
-    /// Returns a board with only these rows.
-    pub(crate) fn only<'a>(&self, rows: impl Iterator<Item = &'a Row>) -> Self {
-        Self { machine: self.machine.clone(), rows: rows.cloned().collect() }
+    /// Returns a sentence that says how many rows voussoir wins, ties, and loses.
+    pub(crate) fn tally(&self) -> String {
+        let verdicts = self.rows.iter().filter_map(Row::cost_ratio).map(Verdict::of);
+        let count = |verdict| verdicts.clone().filter(|it| *it == verdict).count();
+        let [wins, ties, losses] = Verdict::ALL.map(count);
+        format!(
+            "Of the {} rows that have a ratio, voussoir wins {wins}, ties {ties} (within 10%), and \
+             loses {losses}.",
+            wins + ties + losses
+        )
     }
 
     /// Returns the board as JSON with one row per line, so that a new measurement gives a readable
@@ -104,5 +136,29 @@ mod tests {
         let mut board = run((1, 100));
         board.take_medians(&[(30, 10), (20, 40), (90, 45)].map(run));
         assert_eq!(board.rows.iter().map(Row::cost_ratio).collect::<Vec<_>>(), [Some(2.0)]);
+    }
+
+    #[test]
+    fn the_tally_counts_rates_and_peers_that_need_nothing() {
+        let row = |(unit, ours, best)| Row {
+            area: String::new(),
+            case: String::new(),
+            unit,
+            ours,
+            best,
+            peer: String::new(),
+            floor: None,
+        };
+        let rows = [
+            (Unit::MegaOperationsPerSecond, 2.0, Some(1.0)),
+            (Unit::NanosPerOperation, 109.0, Some(100.0)),
+            (Unit::AllocationsPerOperation, 0.0, Some(0.0)),
+            (Unit::NanosPerOperation, 111.0, Some(100.0)),
+            (Unit::AllocationsPerOperation, 1.0, Some(0.0)),
+            (Unit::NanosPerOperation, 1.0, None),
+        ];
+
+        let tally = Board { machine: String::new(), rows: rows.map(row).into() }.tally();
+        assert!(tally.ends_with("wins 1, ties 2 (within 10%), and loses 2."), "{tally}");
     }
 }

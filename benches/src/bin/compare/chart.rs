@@ -1,51 +1,57 @@
-//! Draws the results in the comparison tables as a bar chart on a logarithmic scale. Each bar shows
-//! voussoir's cost, such as time or memory, divided by that of the best competitor.
+//! Draws all results on a logarithmic scale, with one line for each area. Each dot shows voussoir's
+//! cost, such as time or memory, divided by that of the best competitor.
 
 use std::fmt::Write as _;
 
-use voussoir_benches::svg::Picture;
+use voussoir_benches::area::AREAS;
+use voussoir_benches::svg::{Picture, color};
 
-use crate::page::Table;
+use crate::board::{Board, Row, Verdict};
 
-const LINE_HEIGHT: f64 = 15.0;
-const TOP: f64 = 40.0;
-const END_OF_LABELS: f64 = 364.0;
+const LINE_HEIGHT: f64 = 28.0;
+const TOP: f64 = 44.0;
 /// The x position that stands for a ratio of 1. Each doubling of the ratio adds `OCTAVE` to it.
-const CENTER: f64 = 494.0;
-const OCTAVE: f64 = 31.0;
-/// The length at which bars are cut off, in doublings. Three doublings are a ratio of 8 or 1/8.
-const MAX_OCTAVES: f64 = 3.0;
+const CENTER: f64 = 290.0;
+const OCTAVE: f64 = 48.0;
+/// The distance at which the scale ends, in doublings. Four doublings are a ratio of 16 or 1/16.
+const MAX_OCTAVES: f64 = 4.0;
+const TICKS: [(f64, &str); 7] = [
+    (0.0625, "≤ 1/16"),
+    (0.25, "1/4"),
+    (0.5, "1/2"),
+    (1.0, "1"),
+    (2.0, "2"),
+    (4.0, "4"),
+    (16.0, "≥ 16"),
+];
 
-pub(crate) fn draw(tables: &[Table<'_>]) -> String {
-    let all: Vec<_> = tables.iter().flat_map(ratios).map(|(_, ratio)| ratio).collect();
-    let wins = all.iter().filter(|ratio| **ratio < 1.0).count();
+/// The column that counts the rows with one verdict, whose dots have the same color.
+struct Column {
+    verdict: Verdict,
+    title: &'static str,
+    color: &'static str,
+    right: f64,
+}
+
+const COLUMNS: [Column; 3] = [
+    Column { verdict: Verdict::Win, title: "wins", color: color::BLUE, right: 546.0 },
+    Column { verdict: Verdict::Tie, title: "ties", color: color::GRAY, right: 584.0 },
+    Column { verdict: Verdict::Loss, title: "losses", color: color::RED, right: 636.0 },
+];
+
+pub(crate) fn draw(board: &Board) -> String {
+    let areas = AREAS.iter().map(|area| (area.name, sorted_ratios(board, area.name)));
+    let areas: Vec<_> = areas.filter(|(_, ratios)| !ratios.is_empty()).collect();
     let label = format!(
-        "The time or memory of voussoir divided by that of the best other crate. It is below 1 in \
-         {wins} of {} rows.",
-        all.len()
+        "The time or memory of voussoir divided by that of the best other crate. {}",
+        board.tally()
     );
 
-    let bottom = TOP + (all.len() + 2 * tables.len()) as f64 * LINE_HEIGHT;
-    let mut picture = Picture::new(bottom + LINE_HEIGHT, &label);
-    picture.text(CENTER - 8.0, 14.0, "end", "voussoir needs less");
-    picture.text(CENTER + 8.0, 14.0, "start", "voussoir needs more");
-    for (ratio, name) in [(0.25, "¼"), (0.5, "½"), (1.0, "1"), (2.0, "2"), (4.0, "4")] {
-        picture.text(position(ratio), TOP - 6.0, "middle", name);
-        picture.rule((position(ratio), TOP), (position(ratio), bottom));
-    }
-
-    let mut y = TOP;
-    for table in tables {
-        y += LINE_HEIGHT;
-        picture
-            .raw(&format!("<text x=\"4\" y=\"{y}\" font-weight=\"bold\">{}</text>", table.title));
-        picture.raw("<g font-size=\"11\">");
-        for (label, ratio) in ratios(table) {
-            y += LINE_HEIGHT;
-            bar(&mut picture, y, label, ratio);
-        }
-        picture.raw("</g>");
-        y += LINE_HEIGHT;
+    let bottom = TOP + areas.len() as f64 * LINE_HEIGHT;
+    let mut picture = Picture::new(bottom + 8.0, &label);
+    draw_scale(&mut picture, bottom);
+    for (line, (name, ratios)) in areas.iter().enumerate() {
+        draw_area(&mut picture, TOP + line as f64 * LINE_HEIGHT, name, ratios);
     }
     picture.finish()
 }
@@ -63,20 +69,43 @@ pub(crate) fn data_url(chart: &str) -> String {
     url
 }
 
-fn ratios<'a>(table: &'a Table<'_>) -> impl Iterator<Item = (&'a str, f64)> {
-    table.lines.iter().filter_map(|line| Some((&*line.label, line.row.cost_ratio()?)))
+fn sorted_ratios(board: &Board, area: &str) -> Vec<f64> {
+    let rows = board.rows.iter().filter(|row| row.area == area);
+    let mut ratios: Vec<_> = rows.filter_map(Row::cost_ratio).collect();
+    ratios.sort_by(f64::total_cmp);
+    ratios
 }
 
-fn bar(picture: &mut Picture, y: f64, label: &str, ratio: f64) {
-    let end = position(ratio);
-    let is_win = ratio < 1.0;
-    picture.text(END_OF_LABELS, y, "end", &label.replace('`', ""));
+fn draw_scale(picture: &mut Picture, bottom: f64) {
+    picture.text(CENTER - 12.0, 16.0, "end", "← voussoir needs less");
+    picture.text(CENTER + 12.0, 16.0, "start", "voussoir needs more →");
+    for (ratio, name) in TICKS {
+        picture.text(position(ratio), TOP - 6.0, "middle", name);
+        picture.rule((position(ratio), TOP), (position(ratio), bottom));
+    }
 
-    let opacity = if is_win { 0.8 } else { 0.4 };
-    picture.rectangle((CENTER.min(end), y - 9.0), ((end - CENTER).abs(), 10.0), opacity);
+    for Column { title, color, right, .. } in COLUMNS {
+        picture.in_color(color, |picture| picture.text(right, TOP - 6.0, "end", title));
+    }
+}
 
-    let (x, anchor) = if is_win { (end - 4.0, "end") } else { (end + 4.0, "start") };
-    picture.text(x, y, anchor, &format!("{ratio:.2}"));
+fn draw_area(picture: &mut Picture, top: f64, name: &str, ratios: &[f64]) {
+    let baseline = top + 18.0;
+    picture.rule((4.0, top), (636.0, top));
+    picture.text(4.0, baseline, "start", name);
+
+    for Column { verdict, color, right, .. } in COLUMNS {
+        let ratios = ratios.iter().filter(|ratio| Verdict::of(**ratio) == verdict);
+        picture.text(right, baseline, "end", &ratios.clone().count().to_string());
+
+        picture.in_color(color, |picture| {
+            // Alternate between three heights, so that similar ratios do not hide each other.
+            for (ratio, offset) in ratios.zip([14.0, 7.0, 21.0].into_iter().cycle()) {
+                let x = position(*ratio);
+                picture.raw(&format!("<circle cx=\"{x:.0}\" cy=\"{}\" r=\"3\"/>", top + offset));
+            }
+        });
+    }
 }
 
 fn position(ratio: f64) -> f64 {

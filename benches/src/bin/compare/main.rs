@@ -21,7 +21,7 @@ use self::board::Board;
 
 const BOARD: &str = "docs/scoreboard.json";
 const PAGE: &str = "docs/COMPARE.md";
-const CHART: &str = "docs/compare.svg";
+const CHART: &str = "docs/scoreboard.svg";
 /// The file that holds the chart as a data URL. Rustdoc does not copy image files, so the rustdoc
 /// version of `docs/COMPARE.md` has to embed the chart.
 const CHART_FOR_RUSTDOC: &str = "src/rustdoc-chart.txt";
@@ -50,12 +50,11 @@ fn update(runs: &[PathBuf]) -> Result<(), Box<dyn Error>> {
 
 /// Returns the path and the new content of each file that is generated from the benchmark results.
 fn files(board: &Board) -> Result<[(&'static str, String); 4], Box<dyn Error>> {
-    let (page, tables) = page::fill(&fs::read_to_string(in_repository(PAGE))?, board)?;
-    let chart = chart::draw(&tables);
+    let page = page::fill(&fs::read_to_string(in_repository(PAGE))?, board)?;
+    let chart = chart::draw(board);
     let link = format!("[chart of all ratios]: {}\n\n", chart::data_url(&chart));
 
-    let shown = board.only(tables.iter().flat_map(|table| &table.lines).map(|line| line.row));
-    Ok([(BOARD, shown.to_json()?), (PAGE, page), (CHART, chart), (CHART_FOR_RUSTDOC, link)])
+    Ok([(BOARD, board.to_json()?), (PAGE, page), (CHART, chart), (CHART_FOR_RUSTDOC, link)])
 }
 
 fn in_repository(file: &str) -> PathBuf {

@@ -2,10 +2,12 @@
 //! table shows:
 //!
 //! ```text
-//! <!-- scoreboard: TITLE IN THE CHART
+//! <!-- scoreboard
 //! AREA | CASE | LABEL
 //! -->
 //! ```
+//!
+//! The line after the comment `<!-- tally -->` counts the wins, ties, and losses among all results.
 
 use std::fmt::Write as _;
 
@@ -14,39 +16,36 @@ use voussoir_benches::harness::row::Unit;
 
 use crate::board::{Board, Row};
 
-pub(crate) struct Table<'a> {
-    pub(crate) title: String,
-    pub(crate) lines: Vec<Line<'a>>,
+struct Line<'a> {
+    label: String,
+    row: &'a Row,
 }
 
-pub(crate) struct Line<'a> {
-    pub(crate) label: String,
-    pub(crate) row: &'a Row,
-}
-
-/// Fills the tables in `page` with the figures from `board`. Returns the new text of the page, and
-/// the tables.
-pub(crate) fn fill<'a>(page: &str, board: &'a Board) -> Result<(String, Vec<Table<'a>>), String> {
+/// Fills the tables and the tally in `page` with the figures from `board`, and returns the new
+/// text.
+pub(crate) fn fill(page: &str, board: &Board) -> Result<String, String> {
     let mut filled = String::new();
-    let mut tables = Vec::new();
     let mut lines = page.lines().peekable();
 
     while let Some(line) = lines.next() {
         let _ = writeln!(filled, "{line}");
-        let Some(title) = line.strip_prefix("<!-- scoreboard: ") else { continue };
 
-        let mut table = Table { title: title.to_owned(), lines: Vec::new() };
-        for line in lines.by_ref().take_while(|line| *line != "-->") {
-            let _ = writeln!(filled, "{line}");
-            table.lines.push(parse(line, board)?);
+        if line == "<!-- tally -->" {
+            lines.next();
+            let _ = writeln!(filled, "**{}**", board.tally());
+        } else if line == "<!-- scoreboard" {
+            let mut table = Vec::new();
+            for line in lines.by_ref().take_while(|line| *line != "-->") {
+                let _ = writeln!(filled, "{line}");
+                table.push(parse(line, board)?);
+            }
+
+            // Skip the old table, and the blank lines around it.
+            while lines.next_if(|line| line.is_empty() || line.starts_with('|')).is_some() {}
+            let _ = write!(filled, "-->\n\n{}\n", markdown(&table));
         }
-
-        // Skip the old table, and the blank lines around it.
-        while lines.next_if(|line| line.is_empty() || line.starts_with('|')).is_some() {}
-        let _ = write!(filled, "-->\n\n{}\n", markdown(&table));
-        tables.push(table);
     }
-    Ok((filled, tables))
+    Ok(filled)
 }
 
 fn parse<'a>(line: &str, board: &'a Board) -> Result<Line<'a>, String> {
@@ -58,9 +57,9 @@ fn parse<'a>(line: &str, board: &'a Board) -> Result<Line<'a>, String> {
     Ok(Line { label: label.to_owned(), row })
 }
 
-fn markdown(table: &Table<'_>) -> String {
+fn markdown(table: &[Line<'_>]) -> String {
     let mut markdown = String::from("| | voussoir | best other | ratio |\n|---|---|---|---|\n");
-    for Line { label, row } in &table.lines {
+    for Line { label, row } in table {
         let ours = with_unit(row.ours, row.unit);
         let other = match (row.best, row.floor) {
             (Some(best), _) => format!("{} ({})", with_unit(best, row.unit), row.peer),
