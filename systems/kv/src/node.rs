@@ -29,7 +29,8 @@ const HINT_WINDOW: Duration = Duration::from_secs(3 * 3600);
 const HINT_BYTES: usize = 16 << 20;
 
 /// The longest time that a read or write waits while the node is busy. A command keeps waiting
-/// after its client has left, so without this limit, retries would make the backlog ever longer.
+/// after its client has disconnected, so without this limit, retries would make the backlog ever
+/// longer.
 const MAX_WAIT: Duration = Duration::from_secs(10);
 
 /// A node of the cluster.
