@@ -4,16 +4,17 @@ use std::fmt::Write as _;
 
 use serde_json::Value;
 use voussoir_benches::svg::Picture;
+use voussoir_benches::svg::color::{BLUE, GRAY, GREEN, PURPLE, RED};
 
 use super::File;
 
-/// The implementations to show, each with the dash pattern of its line.
-const SHOWN: [(&str, &str); 5] = [
-    ("voussoir", ""),
-    ("weighted_trie", "2 3"),
-    ("pruning_radix_trie", "8 4"),
-    ("sorted Vec", "4 4"),
-    ("fst", "1 5"),
+/// The implementations to show, each with the color and the dash pattern of its line.
+const SHOWN: [(&str, &str, &str); 5] = [
+    ("voussoir", BLUE, ""),
+    ("weighted_trie", RED, "2 3"),
+    ("pruning_radix_trie", GREEN, "8 4"),
+    ("sorted Vec", PURPLE, "4 4"),
+    ("fst", GRAY, "7 3 2 3"),
 ];
 
 /// Returns the mean latency in nanoseconds of the implementation `name` for prefixes of this
@@ -32,7 +33,7 @@ pub(super) fn draw(board: &Value) -> Vec<File> {
         "Mean time to find the best ten of 1.9 million words, by the length of the prefix. With \
          three characters:",
     );
-    for (name, _) in SHOWN {
+    for (name, _, _) in SHOWN {
         let micros = mean(board, 3, name).unwrap_or(f64::NAN) / 1e3;
         let _ = write!(label, " {name} {micros:.1} µs,");
     }
@@ -53,19 +54,19 @@ pub(super) fn draw(board: &Value) -> Vec<File> {
     picture.text(262.0, 297.0, "middle", "length of the prefix");
 
     let mut ends = Vec::new();
-    for (name, dashes) in SHOWN {
+    for (name, color, dashes) in SHOWN {
         let points: Vec<_> =
             (0..=8).filter_map(|length| Some((x(length), y(mean(board, length, name)?)))).collect();
-        ends.extend(points.last().map(|end| (end.1, name)));
-        picture.line(points, dashes);
+        ends.extend(points.last().map(|end| (end.1, name, color)));
+        picture.in_color(color, |picture| picture.line(points, dashes));
     }
 
     // Place the labels from bottom to top, and keep each one clear of the label below it.
     ends.sort_by(|a, b| b.0.total_cmp(&a.0));
     let mut above = f64::INFINITY;
-    for (end, name) in ends {
+    for (end, name, color) in ends {
         above = end.min(above - 14.0);
-        picture.text(478.0, above + 4.0, "start", name);
+        picture.in_color(color, |picture| picture.text(478.0, above + 4.0, "start", name));
     }
     vec![("latency.svg", picture.finish())]
 }
