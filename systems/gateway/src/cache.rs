@@ -122,7 +122,8 @@ impl ResponseCache {
 
     fn has_credentials(&self, headers: &HeaderMap) -> bool {
         // Ignore the headers that the route itself sets. Even if they are credentials, they are the
-        // same for all clients.
+        // same for all clients. For the route's `Authorization`, `rules::lifetime` limits what is
+        // stored.
         let mut names = headers.keys().filter(|name| !self.own_headers.contains_key(*name));
         names.any(|name| CREDENTIALS.iter().any(|word| name.as_str().contains(word)))
     }

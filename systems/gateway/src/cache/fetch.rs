@@ -224,7 +224,7 @@ async fn store<B: Body<Data = Bytes>>(
         return response.map(CachedBody::from);
     }
 
-    let new = StoredResponse::new(&response, call);
+    let new = StoredResponse::new(client, &response, call);
     if new.is_none() && !is_about_page(response.status()) {
         // An error such as 400 may concern only this client. Let waiting requests try next instead
         // of marking the URL as uncacheable, so that one bad request cannot turn request collapsing

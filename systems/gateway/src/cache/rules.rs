@@ -10,9 +10,9 @@ use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use http::header::{
-    AGE, CACHE_CONTROL, CONNECTION, CONTENT_LENGTH, CONTENT_TYPE, DATE, ETAG, EXPIRES,
-    IF_MODIFIED_SINCE, IF_NONE_MATCH, LAST_MODIFIED, PRAGMA, PROXY_AUTHENTICATE, SET_COOKIE, TE,
-    TRAILER, TRANSFER_ENCODING, UPGRADE, VARY,
+    AGE, AUTHORIZATION, CACHE_CONTROL, CONNECTION, CONTENT_LENGTH, CONTENT_TYPE, DATE, ETAG,
+    EXPIRES, IF_MODIFIED_SINCE, IF_NONE_MATCH, LAST_MODIFIED, PRAGMA, PROXY_AUTHENTICATE,
+    SET_COOKIE, TE, TRAILER, TRANSFER_ENCODING, UPGRADE, VARY,
 };
 use http::{HeaderMap, HeaderName, HeaderValue, Request, Response, StatusCode};
 use http_cache_semantics::{CacheOptions, CachePolicy};
@@ -27,10 +27,10 @@ pub(super) fn is_about_page(status: StatusCode) -> bool {
 }
 
 /// Returns how long a new response is valid, or `None` if other clients must not get it (RFC 9111
-/// §3 and §4.2.1).
+/// §3 and §4.2.1). `request` has the headers of the request that the response answers.
 ///
 /// The time is zero only with `max-age=0`. Such a response can still be served as a stale one.
-pub(super) fn lifetime<B>(response: &Response<B>) -> Option<Duration> {
+pub(super) fn lifetime<B>(request: &HeaderMap, response: &Response<B>) -> Option<Duration> {
     let headers = response.headers();
     let is_event_stream =
         values(headers, &CONTENT_TYPE).any(|kind| kind.starts_with("text/event-stream"));
@@ -52,13 +52,20 @@ pub(super) fn lifetime<B>(response: &Response<B>) -> Option<Duration> {
         }
     }
 
+    // A route can send its own `Authorization`. A server may then rely on RFC 9111 §3.5 instead of
+    // marking a personal response as `private`, so `CachePolicy` must see that header.
+    let mut relevant_request = Request::new(());
+    if let Some(credentials) = request.get(AUTHORIZATION) {
+        relevant_request.headers_mut().insert(AUTHORIZATION, credentials.clone());
+    }
+
     // Keep `CachePolicy` from guessing a lifetime that the response does not state. It would guess
     // one for `immutable`, which this option prevents, or from `Last-Modified`, which we left out.
     let options =
         CacheOptions { immutable_min_time_to_live: Duration::ZERO, ..CacheOptions::default() };
     let now = SystemTime::now();
     let policy =
-        CachePolicy::new_options(&Request::new(()), &relevant.body(()).ok()?, now, options);
+        CachePolicy::new_options(&relevant_request, &relevant.body(()).ok()?, now, options);
 
     let lifetime = policy.time_to_live(now);
     let has = |name| directive(headers, name).is_some();

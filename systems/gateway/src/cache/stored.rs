@@ -50,11 +50,15 @@ pub(super) struct Grace {
 }
 
 impl StoredResponse {
-    /// Copies the status and headers of a response. `call` is the time from the request to the
-    /// response. Returns `None` if the response cannot be cached.
-    pub(super) fn new<B>(response: &Response<B>, call: Range<Instant>) -> Option<Self> {
+    /// Copies the status and headers of a response. `request` has the headers of its request, and
+    /// `call` is the time between the two. Returns `None` if the response cannot be cached.
+    pub(super) fn new<B>(
+        request: &HeaderMap,
+        response: &Response<B>,
+        call: Range<Instant>,
+    ) -> Option<Self> {
         let headers = response.headers();
-        let lifetime = lifetime(response)?;
+        let lifetime = lifetime(request, response)?;
         let latency = call.end.saturating_duration_since(call.start);
 
         let grace = Grace::of(headers);

@@ -38,10 +38,15 @@ const CREDENTIALS: [&str; 3] = ["authorization", "cookie", "x-partner-token"];
 /// Starts an upstream that answers its first request with `1`, its second with `2`, and so on. The
 /// responses are cacheable.
 async fn counting_server() -> Upstream {
+    counting_server_with("max-age=600").await
+}
+
+async fn counting_server_with(cache_control: &'static str) -> Upstream {
     let next = AtomicU32::new(1);
     Upstream::start(move |_| {
         let number = full(next.fetch_add(1, Ordering::SeqCst).to_string());
-        async { Response::builder().header("cache-control", "max-age=600").body(number).unwrap() }
+        let response = Response::builder().header("cache-control", cache_control).body(number);
+        async { response.unwrap() }
     })
     .await
 }
@@ -93,12 +98,31 @@ async fn requests_with_api_keys_or_cookies_for_the_upstream_bypass_the_cache() {
 #[tokio::test]
 async fn credentials_that_the_route_sets_do_not_disable_caching() {
     for name in CREDENTIALS {
-        let server = counting_server().await;
+        let server = counting_server_with("public, max-age=600").await;
         let route = format!("[[route]]\ncache = true\nrequest_headers.{name} = 'secret'");
         let gateway = gateway(&route, &[server.address]).await;
 
         for _ in 0..2 {
             assert_eq!(get(&gateway, "/").await.body, "1", "{name}");
+        }
+    }
+}
+
+/// Of the headers that a route can set or remove, only `Authorization` makes `max-age` too little.
+#[tokio::test]
+async fn a_routes_authorization_needs_more_than_max_age() {
+    for (header, is_cached) in [
+        ("Authorization = 'secret'", false),
+        ("authorization = ''", true),
+        ("x-partner-token = 'secret'", true),
+    ] {
+        let server = counting_server().await;
+        let route = format!("[[route]]\ncache = true\nrequest_headers.{header}");
+        let gateway = gateway(&route, &[server.address]).await;
+
+        for (user, number) in [("ada", "1"), ("bob", if is_cached { "1" } else { "2" })] {
+            let request = request("/").header("remote-user", user).body(full("")).unwrap();
+            assert_eq!(read(send(&gateway, request).await).await.body, number, "{header}");
         }
     }
 }
@@ -111,7 +135,9 @@ async fn a_clients_credentials_stay_private_beside_the_routes() {
         let mut values: Vec<_> = values.map(|value| value.to_str().unwrap()).collect();
         values.sort_unstable();
         let body = full(values.join(" "));
-        async { Response::builder().header("cache-control", "max-age=600").body(body).unwrap() }
+        let response =
+            Response::builder().header("cache-control", "public, max-age=600").body(body);
+        async { response.unwrap() }
     })
     .await;
 

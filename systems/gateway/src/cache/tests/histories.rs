@@ -23,7 +23,8 @@ use tokio::time::{sleep, timeout};
 use tower::ServiceExt;
 
 use self::site::{Call, HANG, Site, one_of};
-use super::origin::{cache, parse};
+use super::origin::parse;
+use crate::cache::ResponseCache;
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -89,6 +90,9 @@ impl Client {
         let request = Request::get(self.path).method(self.method).version(http::Version::HTTP_2);
         let mut request = request.extension(call.clone()).body(body).unwrap();
         *request.headers_mut() = parse(&format!("{} | {}", self.plain.join("|"), self.special));
+        if request.method().is_safe() {
+            request.headers_mut().extend(site.own_headers.clone());
+        }
 
         let sent = site.start.elapsed();
         let first = site.versions.lock().len() - 1;
@@ -280,7 +284,8 @@ async fn check(seed: u64, files: &Path) {
     let site = Site::generate(files.to_owned(), random);
     site.change(None);
 
-    let visits = play(&site, &site.app(Some(&cache(1 << 20))), random).await;
+    let cache = ResponseCache::new(1 << 20, site.own_headers.clone());
+    let visits = play(&site, &site.app(Some(&cache)), random).await;
     let without_cache = site.app(None);
     let history = History { site };
 

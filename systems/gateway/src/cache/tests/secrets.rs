@@ -6,7 +6,8 @@ use futures_util::future::join_all;
 use http::{Method, Request};
 use tokio::time::{advance, sleep};
 
-use super::origin::{Origin, read, reply};
+use super::origin::{Origin, parse, read, reply};
+use crate::cache::ResponseCache;
 
 /// Returns a service that answers with the client's name from the `x-client` header.
 fn greeter(headers: &'static str) -> Origin {
@@ -74,6 +75,31 @@ async fn responses_are_not_shared_if_the_request_method_or_a_request_header_is_u
         let origin = greeter("cache-control: public, max-age=60");
         assert_eq!(leaked_responses(&origin, &method, headers).await, 0, "{method} {headers}");
         assert_eq!(origin.calls(), 40, "{method} {headers}");
+    }
+}
+
+/// A proxy in front can name the user in a header that does not look like a credential, such as
+/// `x-client`. If the route adds `Authorization`, RFC 9111 §3.5 lets the server omit `private`.
+#[tokio::test(start_paused = true)]
+async fn a_routes_authorization_shares_only_marked_responses() {
+    for (headers, is_shared) in [
+        ("cache-control: max-age=60", false),
+        ("cache-control: max-age=60, immutable", false),
+        ("cache-control: max-age=60, proxy-revalidate", false),
+        ("cache-control: max-age=0, stale-while-revalidate=60", false),
+        ("expires: Fri, 01 Jan 2100 00:00:00 GMT", false),
+        ("cache-control: public, private, max-age=60", false),
+        ("cache-control: public, max-age=60", true),
+        ("cache-control: max-age=60 | cache-control: Public", true),
+        ("cache-control: s-maxage=60", true),
+        ("cache-control: max-age=60, must-revalidate", true),
+    ] {
+        let own_header = "authorization: Bearer route";
+        let mut origin = greeter(headers);
+        origin.cache = ResponseCache::new(1 << 20, parse(own_header));
+
+        let leaked = leaked_responses(&origin, &Method::GET, own_header).await;
+        assert_eq!(leaked, if is_shared { 38 } else { 0 }, "{headers}");
     }
 }
 

@@ -31,6 +31,9 @@ pub(super) struct Site {
     /// How the handler writes a 304.
     not_modified: &'static str,
     layers: Vec<&'static str>,
+    /// The `Authorization` that the route adds to reads, if any. Only the versions that say
+    /// `public` may then be shared.
+    pub(super) own_headers: HeaderMap,
     pub(super) latency: Duration,
     pub(super) body_time: Duration,
     pub(super) while_revalidate: Duration,
@@ -75,6 +78,7 @@ impl Site {
             kind: one_of(random, ["etag", "etag", "last-modified", "files"]),
             not_modified: one_of(random, ["complete", "bare", "text"]),
             layers,
+            own_headers: parse(one_of(random, ["", "", "", "authorization: route"])),
             latency: Duration::from_millis(one_of(random, [3, 50, 400])),
             body_time: Duration::from_millis(one_of(random, [0, 0, 200, 1500])),
             while_revalidate: Duration::from_secs(one_of(random, [0, 0, 3])),
@@ -94,7 +98,12 @@ impl Site {
         let frames = one_of(random, ["", "x-frame-options: deny"]);
         let secret = one_of(random, ["cache-control: private", "set-cookie: a=b"]);
         let is_public = random.u8(..6) > 0;
-        let secret = if is_public { "" } else { secret };
+        let sharing = match (is_public, self.own_headers.is_empty()) {
+            (true, true) => "",
+            (true, false) => "cache-control: public",
+            (false, true) => secret,
+            (false, false) => one_of(random, [secret, ""]),
+        };
         let grace = format!(
             "stale-while-revalidate={}, stale-if-error={}",
             self.while_revalidate.as_secs(),
@@ -107,7 +116,7 @@ impl Site {
             release: random.u64(..4),
             lifetime: Duration::from_secs(seconds),
             is_public,
-            headers: format!("cache-control: max-age={seconds}, {grace} | {frames} | {secret}"),
+            headers: format!("cache-control: max-age={seconds}, {grace} | {frames} | {sharing}"),
         });
     }
 
