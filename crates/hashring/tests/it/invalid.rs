@@ -25,6 +25,23 @@ fn invalid_rings_are_refused() {
     assert!(builder().layout(RingLayout::Ketama).node(heavy).build().is_ok());
 }
 
+/// The error names only the remedies that the layout allows.
+#[test]
+fn a_ring_with_too_many_points_says_what_to_change() {
+    let heavy = Ring::builder().node(Node::new("a").with_weight(u32::MAX));
+    let many = Ring::builder().nodes((0..110_000).map(|host| format!("{host}:11211")));
+
+    for (options, remedy) in [
+        (heavy.clone(), "so use smaller weights, or `vnodes` below 400"),
+        (heavy.clone().vnodes(1), "so use smaller weights"),
+        (heavy.layout(RingLayout::Nginx), "so use smaller weights"),
+        (many.layout(RingLayout::Ketama), "so use fewer nodes"),
+    ] {
+        let error = options.build().unwrap_err().to_string();
+        assert!(error.ends_with(remedy), "{error}");
+    }
+}
+
 #[test]
 fn adding_an_invalid_node_or_removing_an_unknown_node_is_an_error() {
     let ring = Ring::builder().node("a").build().expect("valid");
