@@ -64,7 +64,7 @@ pub(crate) fn play(scenario: &Scenario, new_client: NewClient<'_>) -> Run {
 
 async fn drive(scenario: &Scenario, new_client: NewClient<'_>) -> Run {
     Random::seed_thread(scenario.seed);
-    wait_for_whole_minute().await;
+    wait_for_common_start().await;
 
     let mut arrivals = arrivals::draw(scenario);
     let world = World::new(scenario, arrivals.len());
@@ -103,12 +103,13 @@ async fn drive(scenario: &Scenario, new_client: NewClient<'_>) -> Run {
     run
 }
 
-/// Waits for the next whole minute, so that the client's sliding windows line up with the scenario
-/// in the same way in each run.
-async fn wait_for_whole_minute() {
-    const MINUTE: u64 = 60_000;
+/// Waits for the next whole month, so that all runs start at the same time, however long the
+/// process has been running. That time affects the client's sliding windows, and some random
+/// choices of a balancer.
+async fn wait_for_common_start() {
+    const MONTH: u64 = 30 * 24 * 60 * 60_000;
     let now = Clock::system().now().as_nanos() / 1_000_000;
-    sleep(Duration::from_millis(MINUTE - now % MINUTE)).await;
+    sleep(Duration::from_millis(MONTH - now % MONTH)).await;
 }
 
 fn schedule_resets(world: &Arc<World>) {
@@ -246,5 +247,28 @@ impl Callers {
             Record { call, at, result, latency, attempts }
         });
         records.collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns the second at which a run starts if the process has been running for `uptime`.
+    fn start_after(uptime: Duration) -> u64 {
+        let runtime = Builder::new_current_thread().enable_time().start_paused(true).build();
+        runtime.unwrap().block_on(async {
+            sleep(uptime).await;
+            wait_for_common_start().await;
+            Clock::system().now().as_nanos() / 1_000_000_000
+        })
+    }
+
+    #[test]
+    fn a_late_run_starts_at_the_same_time_as_the_first() {
+        let first = start_after(Duration::ZERO);
+        for minutes in [1, 61, 7 * 24 * 60] {
+            assert_eq!(start_after(Duration::from_secs(60 * minutes)), first, "{minutes} minutes");
+        }
     }
 }
