@@ -103,9 +103,9 @@ async fn drive(scenario: &Scenario, new_client: NewClient<'_>) -> Run {
     run
 }
 
-/// Waits for the next whole month, so that all runs start at the same time, however long the
-/// process has been running. That time affects the client's sliding windows, and some random
-/// choices of a balancer.
+/// Waits for the next whole month, so that all runs start at the same time, even if the process has
+/// been running for days. That time affects the client's sliding windows, and some random choices
+/// of a balancer.
 async fn wait_for_common_start() {
     const MONTH: u64 = 30 * 24 * 60 * 60_000;
     let now = Clock::system().now().as_nanos() / 1_000_000;
