@@ -239,11 +239,14 @@ where
     move |connecting| {
         let mut random = scene.random();
         let delay = Duration::from_millis(one_of(&mut random, [0, 0, 0, 8, 16, 24]));
-        let fails = scene.has_faults() && random.u8(..8) == 0;
+        let is_unlucky = random.u8(..8) == 0;
+        let scene = Arc::clone(&scene);
 
         Box::pin(async move {
             sleep(delay).await;
-            if fails {
+            // Check for faults only now. If the caller gives up, tonic suspends the attempt until
+            // the next call, which may come after the faults have ended.
+            if is_unlucky && scene.has_faults() {
                 return Err(io::Error::from(io::ErrorKind::ConnectionRefused).into());
             }
             connecting.await.map_err(Into::into)
