@@ -151,7 +151,8 @@ async fn check_caches(checked: &mut Checked) {
     let load = |_| policy.call(|_| Err(query_error()));
     checked.wrapper(cache.get_or_load(&2, load).unwrap_err().loader_error().unwrap(), &CAUSES);
 
-    let queue = WriteBehind::builder().batch_size(1).capacity(1).build(BrokenStore).unwrap();
+    let options = WriteBehind::builder().ordered().batch_size(1).capacity(1);
+    let queue = options.build(BrokenStore).unwrap();
     queue.put(1, 1).unwrap();
     checked.leaf(&queue.put(2, 2).unwrap_err());
     checked.wrapper(&queue.flush_within(1_000 * MS).await.unwrap_err(), &CAUSES);

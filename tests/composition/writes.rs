@@ -48,10 +48,11 @@ impl Store<u32, u32> for Table {
 #[tokio::test(start_paused = true)]
 async fn write_behind_loses_no_write_during_a_backend_outage() {
     let mut random = random();
-    for _ in 0..size(30, 3_000) {
+    let modes = [WriteBehind::builder().ordered(), WriteBehind::builder().unordered()];
+    for options in modes.into_iter().cycle().take(size(60, 6_000)) {
         let service = Service::new();
         let table = Table { service: service.clone(), rows: Arc::default() };
-        let users = WriteBehind::builder().build(table.clone()).expect("valid");
+        let users = options.build(table.clone()).expect("valid");
 
         let mut expected = HashMap::new();
         for step in 0..200 {

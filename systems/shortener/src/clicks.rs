@@ -69,6 +69,7 @@ impl Clicks {
     ) -> Result<Self, Error> {
         let tables = Tables { db: db.clone(), writer: getrandom::u64()?.cast_signed() };
         let queue = WriteBehind::builder()
+            .unordered()
             .merge(Tally::merge)
             // The interval is a trade-off. A crash normally loses the clicks of up to one interval,
             // and a popular link costs one write per interval.

@@ -25,6 +25,7 @@ pub(crate) async fn counts(db: &Db) -> Result<LikeCounts, Error> {
     // Flush once per second. That is often enough for the counts to look current, and it lets many
     // likes of a popular video share one update.
     let counts = WriteBehind::builder()
+        .unordered()
         .interval(Duration::from_secs(1))
         .capacity(CAPACITY as usize)
         .build(Sums(db.clone()))?;

@@ -12,6 +12,7 @@ use std::{env, fs, thread};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 use voussoir::breaker::{Bulkhead, Policy};
+use voussoir::cache::write_behind::{WriteBehind, WriteBehindBuilder};
 use voussoir::ratelimit::{FixedWindow, RateLimiter};
 
 const CALLS: u32 = 10_000;
@@ -53,6 +54,28 @@ async fn a_keyed_bulkhead_does_the_same_work_at_any_length() {
         .await;
     })
     .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn ordered_writes_do_the_same_work_at_any_length() {
+    let options = WriteBehind::builder().ordered();
+    assert_work_does_not_grow(async |waiting| write_in_groups(options, waiting).await).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn unordered_writes_do_the_same_work_at_any_length() {
+    let options = WriteBehind::builder().unordered();
+    assert_work_does_not_grow(async |waiting| write_in_groups(options, waiting).await).await;
+}
+
+/// Makes `CALLS` changes, `waiting` of them before each flush. The batches are small, so that any
+/// work for each batch shows.
+async fn write_in_groups(options: WriteBehindBuilder<u64, ()>, waiting: u32) {
+    let queue = options.batch_size(4).build(super::Database).unwrap();
+    for _ in 0..CALLS / waiting {
+        (0..waiting).for_each(|key| queue.put(key.into(), ()).unwrap());
+        queue.flush().await.unwrap();
+    }
 }
 
 /// Makes `CALLS` calls, `waiting` of them at a time. Each key has two calls in a group, so a longer

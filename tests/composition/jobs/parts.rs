@@ -63,8 +63,12 @@ pub(super) enum Part {
     LeakyWait,
     LeakyDelay,
     Cache(Load),
-    Put,
-    SpawnedFlush,
+    Put {
+        is_ordered: bool,
+    },
+    SpawnedFlush {
+        is_ordered: bool,
+    },
     RangeAllocator,
 }
 
@@ -113,8 +117,10 @@ impl Part {
         Self::Cache(Load::OrStale),
         Self::Cache(Load::Nested),
         Self::Cache(Load::BehindQueue),
-        Self::Put,
-        Self::SpawnedFlush,
+        Self::Put { is_ordered: true },
+        Self::Put { is_ordered: false },
+        Self::SpawnedFlush { is_ordered: true },
+        Self::SpawnedFlush { is_ordered: false },
         Self::RangeAllocator,
     ];
 }
@@ -166,7 +172,9 @@ pub(super) fn build(server: Server) -> Call {
         Part::LeakyWait => until_ready(server, RateLimiter::new(leaky)),
         Part::LeakyDelay => after_delay(server, RateLimiter::new(leaky)),
         Part::Cache(load) => cached(server, load),
-        Part::Put | Part::SpawnedFlush => write_behind(server),
+        Part::Put { is_ordered } | Part::SpawnedFlush { is_ordered } => {
+            write_behind(server, is_ordered)
+        }
         Part::RangeAllocator => ids(server),
     }
 }
@@ -347,13 +355,15 @@ fn cached(server: Server, load: Load) -> Call {
     })
 }
 
-fn write_behind(server: Server) -> Call {
-    let queue = WriteBehind::builder().capacity(256).build(server).unwrap();
+fn write_behind(server: Server, is_ordered: bool) -> Call {
+    let options = WriteBehind::builder().capacity(256);
+    let options = if is_ordered { options.ordered() } else { options.unordered() };
+    let queue = options.build(server).unwrap();
     tokio::spawn(queue.run());
 
     new_call(async move |request| {
         queue.put_async(request, ()).await;
-        if server.scene.part == Part::Put {
+        if matches!(server.scene.part, Part::Put { .. }) {
             return Ok(());
         }
 

@@ -325,7 +325,7 @@ async fn write_behind_needs_a_loader_that_reads_the_queue_and_a_flush_before_exi
     let read_name = |_| database.clone().read();
     read_through(&names, &database).await?;
 
-    let writes = WriteBehind::builder().build(database.clone())?;
+    let writes = WriteBehind::builder().ordered().build(database.clone())?;
     as_shown_in! { "crates/cache/docs/patterns.md":
         tokio::spawn(writes.run());
 
@@ -358,7 +358,7 @@ async fn write_behind_needs_a_loader_that_reads_the_queue_and_a_flush_before_exi
 async fn write_behind_can_lose_the_latest_change_if_two_queues_write_the_same_key() -> TestResult {
     for (is_one_queue, stored) in [(true, "Edsger"), (false, "Grace")] {
         let database = Database::with_ada();
-        let new_queue = || WriteBehind::builder().build(database.clone());
+        let new_queue = || WriteBehind::builder().ordered().build(database.clone());
         let first = new_queue()?;
         let second = if is_one_queue { first.clone() } else { new_queue()? };
 
@@ -378,7 +378,7 @@ async fn write_behind_retries_a_failed_write_unless_the_error_is_permanent() -> 
     for (error, stored) in [(ErrorKind::PermissionDenied, "Grace"), (ErrorKind::InvalidData, "Ada")]
     {
         let database = Database::with_ada();
-        let writes = WriteBehind::builder().build(database.clone())?;
+        let writes = WriteBehind::builder().ordered().build(database.clone())?;
 
         database.state().error_for_batches = Some(error);
         writes.put(7, "Grace".to_owned())?;

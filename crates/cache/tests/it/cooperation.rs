@@ -5,7 +5,9 @@ use std::time::Duration;
 use tokio::task::coop::consume_budget;
 use tokio::time::{Instant, sleep};
 use voussoir_cache::Cache;
-use voussoir_cache::write_behind::{BatchError, Store, Write, WriteBehind};
+use voussoir_cache::write_behind::{BatchError, Store, Write};
+
+use crate::support::modes;
 
 const MS: Duration = Duration::from_millis(1);
 const MINUTE: Duration = Duration::from_secs(60);
@@ -55,19 +57,23 @@ async fn the_soft_timeout_ends_the_wait_for_a_busy_load() {
 
 #[tokio::test]
 async fn a_busy_batch_times_out_and_is_retried() {
-    let queue = WriteBehind::builder().timeout(10 * MS).backoff(MS).build(BusyStore).unwrap();
-    queue.put(1, 1).unwrap();
+    for mode in modes() {
+        let queue = mode.builder().timeout(10 * MS).backoff(MS).build(BusyStore).unwrap();
+        queue.put(1, 1).unwrap();
 
-    assert!(queue.flush().await.is_ok());
+        assert!(queue.flush().await.is_ok());
+    }
 }
 
 #[tokio::test]
 async fn flush_within_interrupts_a_busy_store() {
-    let queue = WriteBehind::builder().timeout(MINUTE).build(BusyStore).unwrap();
-    queue.put(1, 1).unwrap();
+    for mode in modes() {
+        let queue = mode.builder().timeout(MINUTE).build(BusyStore).unwrap();
+        queue.put(1, 1).unwrap();
 
-    assert!(queue.flush_within(10 * MS).await.is_err());
-    assert_eq!(queue.stats().abandoned, 0);
+        assert!(queue.flush_within(10 * MS).await.is_err());
+        assert_eq!(queue.stats().abandoned, 0);
+    }
 }
 
 #[tokio::test]

@@ -1,5 +1,6 @@
 //! Helpers that several tests share.
 
+use std::hash::Hash;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -7,11 +8,33 @@ use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
 
 use voussoir_cache::Eviction::{Fifo, Lfu, Lru, Random, S3Fifo, TinyLfu};
+use voussoir_cache::write_behind::{WriteBehind, WriteBehindBuilder};
 use voussoir_cache::{CacheEvent, Eviction, RemovalCause};
 
 pub(crate) const SEC: Duration = Duration::from_secs(1);
 
 pub(crate) const POLICIES: [Eviction; 6] = [S3Fifo, TinyLfu, Lru, Lfu, Fifo, Random];
+
+/// The mode of a write-behind queue.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) enum Mode {
+    Ordered,
+    Unordered,
+}
+
+impl Mode {
+    pub(crate) fn builder<K: Hash + Eq + Clone, V: Clone>(self) -> WriteBehindBuilder<K, V> {
+        match self {
+            Self::Ordered => WriteBehind::builder().ordered(),
+            Self::Unordered => WriteBehind::builder().unordered(),
+        }
+    }
+}
+
+/// Returns both modes, and prints each one, so that a test's output shows in which mode it failed.
+pub(crate) fn modes() -> impl Iterator<Item = Mode> {
+    [Mode::Ordered, Mode::Unordered].into_iter().inspect(|mode| println!("mode: {mode:?}"))
+}
 
 /// Returns an observer that reports only removed entries.
 pub(crate) fn removals<K: 'static, V: 'static>(

@@ -1,4 +1,4 @@
-//! Decides which keys the store gets next.
+//! The unordered schedule, which lets healthy keys pass those that fail.
 //!
 //! ```text
 //! fresh keys ── a batch fails ──▶ two halves ── a single key fails ──▶ retry
@@ -17,7 +17,7 @@ use std::collections::BTreeMap;
 use std::iter;
 use std::time::Duration;
 
-use voussoir_core::{Backoff, Nanos};
+use voussoir_core::Nanos;
 
 use super::builder::Options;
 use super::pending::Position;
@@ -35,7 +35,7 @@ const MAX_PAUSE: Duration = Duration::from_secs(1);
 const TURNS: [NextBatch; 4] =
     [NextBatch::Fresh, NextBatch::SmallestHalf, NextBatch::Retry, NextBatch::LargestHalf];
 
-/// Where in the `Schedule` the next batch takes its keys from.
+/// Where in the schedule the next batch takes its keys from.
 #[derive(Clone, Copy)]
 enum NextBatch {
     Fresh,
@@ -71,7 +71,7 @@ pub(super) struct Retry<K> {
     pub(super) may_share_batch: bool,
 }
 
-pub(super) struct Schedule<K> {
+pub(super) struct Unordered<K> {
     options: Options,
     fresh: BTreeMap<Position, K>,
     /// The parts of failed batches, ordered by size. A unique number from `tickets` breaks ties.
@@ -89,7 +89,7 @@ pub(super) struct Schedule<K> {
     next_probe: Nanos,
 }
 
-impl<K> Schedule<K> {
+impl<K> Unordered<K> {
     pub(super) fn new(options: Options) -> Self {
         Self {
             options,
@@ -116,8 +116,15 @@ impl<K> Schedule<K> {
         self.halves.insert((keys.len(), ticket), keys);
     }
 
+    /// Schedules the keys of a failed batch as two halves.
+    pub(super) fn split(&mut self, mut keys: Vec<K>) {
+        let second = keys.split_off(keys.len() / 2);
+        self.add_half(keys);
+        self.add_half(second);
+    }
+
     pub(super) fn add_retry(&mut self, retry: Retry<K>, failures: u32, now: Nanos) {
-        let due = now.saturating_add(self.backoff(failures, self.options.max_backoff));
+        let due = now.saturating_add(self.options.delay(failures, self.options.max_backoff()));
         let ticket = self.next_ticket();
         self.retries.insert((due, ticket), retry);
     }
@@ -140,7 +147,7 @@ impl<K> Schedule<K> {
         let is_probe = self.is_probing(turn.origin());
         if is_probe {
             self.probes = self.probes.saturating_add(1);
-            let pause = self.backoff(self.probes, self.options.max_backoff.min(MAX_PAUSE));
+            let pause = self.options.delay(self.probes, self.options.max_backoff().min(MAX_PAUSE));
             self.next_probe = now.saturating_add(pause);
         }
 
@@ -208,13 +215,5 @@ impl<K> Schedule<K> {
     fn next_ticket(&mut self) -> u64 {
         self.tickets += 1;
         self.tickets
-    }
-
-    /// Returns an exponential backoff, of which half is jitter. No failure means no wait.
-    fn backoff(&self, failures: u32, longest: Duration) -> Duration {
-        if failures == 0 {
-            return Duration::ZERO;
-        }
-        Backoff::exponential(self.options.backoff).cap(longest).jitter().delay(failures)
     }
 }

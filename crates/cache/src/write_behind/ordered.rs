@@ -1,0 +1,56 @@
+//! The ordered schedule, which sends the oldest pending keys, one batch at a time. A key that fails
+//! is still among the oldest, so this schedule only decides the time and size of the next batch.
+
+use voussoir_core::Nanos;
+
+use super::builder::Options;
+
+#[derive(Default)]
+pub(super) struct Ordered {
+    size_in_flight: Option<usize>,
+    /// The sizes of the parts of an earlier batch that remain to be sent. The last entry is next.
+    parts: Vec<usize>,
+    /// How many batches in a row have had only transient errors.
+    failures: u32,
+    retry_at: Option<Nanos>,
+}
+
+impl Ordered {
+    pub(super) fn has_parts(&self) -> bool {
+        !self.parts.is_empty()
+    }
+
+    /// Returns when the next batch is due, or `None` during a batch. A new batch is due at `usual`.
+    pub(super) fn due(&self, usual: Nanos) -> Option<Nanos> {
+        self.size_in_flight.is_none().then_some(self.retry_at.unwrap_or(usual))
+    }
+
+    /// Begins the next batch, and returns its size. A new batch has the `usual` size.
+    pub(super) fn begin_batch(&mut self, usual: usize) -> usize {
+        *self.size_in_flight.insert(self.parts.last().copied().unwrap_or(usual))
+    }
+
+    /// Schedules a batch's `failed` writes. `is_invalid` says whether any had a permanent error.
+    pub(super) fn complete(&mut self, failed: usize, is_invalid: bool, options: &Options) {
+        let has_progress = self.size_in_flight.take().is_some_and(|size| failed < size);
+        let was_part = self.parts.pop().is_some();
+        if is_invalid && failed > 1 {
+            self.parts.extend([failed - failed / 2, failed / 2]);
+        } else if failed > 0 && (is_invalid || was_part || has_progress) {
+            // Finish this batch before adding new writes. Otherwise, a store that fails a few
+            // writes of each full batch would keep the pause at its longest.
+            self.parts.push(failed);
+        }
+
+        // Do not pause after a permanent error, even if other writes had transient ones. The store
+        // may have skipped those writes only because of the invalid one.
+        self.failures = if failed == 0 || is_invalid { 0 } else { self.failures.saturating_add(1) };
+        let pause = options.delay(self.failures, options.max_backoff());
+        let has_retry = failed > 0 || self.has_parts();
+        self.retry_at = has_retry.then(|| options.clock.now().saturating_add(pause));
+    }
+
+    pub(super) fn cancel(&mut self) {
+        self.size_in_flight = None;
+    }
+}
