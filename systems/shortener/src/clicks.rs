@@ -69,6 +69,9 @@ impl Clicks {
     ) -> Result<Self, Error> {
         let tables = Tables { db: db.clone(), writer: getrandom::u64()?.cast_signed() };
         let queue = WriteBehind::builder()
+            // The counts are independent of each other, so let them pass one whose row is locked.
+            // An ordered queue would hold back the clicks on all links, and lose them if the node
+            // stopped before the lock ended.
             .unordered()
             .merge(Tally::merge)
             // The interval is a trade-off. A crash normally loses the clicks of up to one interval,

@@ -1,6 +1,7 @@
+use std::cell::Cell;
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use common::db::sql;
 use futures_util::future::join_all;
@@ -172,6 +173,55 @@ async fn clicks_survive_an_outage_of_the_database() {
     node.stop();
     assert_eq!(clicks(&start(&data, &[]), &code).await, 30);
     assert_eq!(db.one::<i64>(sql!("select count(*) from clicks")).await.unwrap(), 30);
+}
+
+/// Clicks keep arriving at two nodes during and after the lock. Some of them can never be stored,
+/// because their link was deleted, or because PostgreSQL rejects them.
+#[tokio::test]
+async fn clicks_catch_up_after_their_table_was_locked() {
+    let data = Data::new();
+    if data.postgres().is_none() {
+        return testing::skip("run it with .ci/with-servers");
+    }
+
+    let nodes = [start(&data, &[]), start(&data, &[])];
+    let db = database(&data).await.with_timeout(Duration::from_mins(1));
+    let add_links = sql!(
+        "insert into urls(name, id, url, created_at, permanent)
+         select name, name, 'https://example.com/', 0, 0
+         from unnest(array['rejected', 'deleted', 'first', 'second']) as name"
+    );
+    db.execute(add_links).await.unwrap();
+    db.execute(sql!("alter table click_counts add check (link <> 'rejected')")).await.unwrap();
+
+    let rounds = Cell::new(0);
+    let click = async || {
+        for (node, healthy) in nodes.iter().zip(["first", "second"]) {
+            open(node, "rejected").await;
+            open(node, "deleted").await;
+            assert_eq!(open(node, healthy).await.0, 302);
+        }
+        rounds.set(rounds.get() + 1);
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    };
+    let stored = async || [clicks(&nodes[0], "first").await, clicks(&nodes[0], "second").await];
+
+    let mut lock = db.begin().await.unwrap();
+    lock.execute(sql!("lock table click_counts in share mode")).await.unwrap();
+    let locked_at = Instant::now();
+    while locked_at.elapsed() < Duration::from_secs(5) {
+        click().await;
+    }
+    lock.execute(sql!("delete from urls where name = 'deleted'")).await.unwrap();
+    lock.commit().await.unwrap();
+
+    let backlog = rounds.get();
+    until("both nodes have caught up", async || {
+        click().await;
+        stored().await.iter().all(|&clicks| clicks > backlog)
+    })
+    .await;
+    until("each click counts once", async || stored().await == [rounds.get(); 2]).await;
 }
 
 #[tokio::test]
