@@ -25,6 +25,9 @@ pub(crate) async fn counts(db: &Db) -> Result<LikeCounts, Error> {
     // Flush once per second. That is often enough for the counts to look current, and it lets many
     // likes of a popular video share one update.
     let counts = WriteBehind::builder()
+        // Let other videos pass one whose row is locked. An ordered queue would also never finish
+        // a batch whose transactions together take longer than the timeout, whereas an unordered
+        // queue splits that batch.
         .unordered()
         .interval(Duration::from_secs(1))
         .capacity(CAPACITY as usize)

@@ -1,10 +1,11 @@
 //! Search, likes, comments, and subscriptions.
 
-use std::time::Duration;
+use std::cell::Cell;
+use std::time::{Duration, Instant};
 
 use common::db::sql;
 use serde_json::{Value, json};
-use testing::{eventually, ok, status};
+use testing::{eventually, ok, status, until};
 
 use crate::support::{NO_WORKER, User, get, new_data, open_db, start, start_nodes, text};
 use crate::tools::tiny_clip;
@@ -90,6 +91,62 @@ async fn a_restart_counts_the_pending_likes_of_more_than_a_thousand_videos() {
     eventually("each video shows its like", async || {
         let counted = db.one::<i64>(sql!("select count(*) from videos where likes = 1"));
         counted.await.unwrap() == 1200
+    })
+    .await;
+}
+
+/// Likes keep arriving at two nodes during and after the lock. PostgreSQL rejects the count of the
+/// sample video, which is the first in each node's queue.
+#[tokio::test]
+async fn like_counts_catch_up_after_their_table_was_locked() {
+    let data = new_data();
+    if data.postgres().is_none() {
+        return testing::skip("run it with .ci/with-servers");
+    }
+
+    let nodes = [(); 2].map(|()| start(&data, &["--workers", "0", "--limit", "unlimited"]));
+    let ada = User::new(&nodes[0], "ada").await;
+    let db = open_db(&data).await.with_timeout(Duration::from_mins(1));
+    for statement in [
+        "insert into videos(id, owner, title, state, size, attempt, media, number)
+         select 'v' || n, owner, title, state, size, attempt, media, n
+         from videos, generate_series(2, 300) as n",
+        "alter table videos add check (id <> 'sample' or likes = 0)",
+    ] {
+        db.execute(sql!(statement)).await.unwrap();
+    }
+
+    // In each round, each node gets a like for the sample video, and one for a new video.
+    let newest = Cell::new(1_i64);
+    let like = async || {
+        for node in &nodes {
+            newest.set(newest.get() + 1);
+            for id in ["sample", &format!("v{}", newest.get())] {
+                assert_eq!(
+                    status(ada.at(node).request(&format!("PUT /videos/{id}/like"))).await,
+                    204
+                );
+            }
+        }
+        tokio::time::sleep(Duration::from_millis(200)).await;
+    };
+
+    let mut lock = db.begin().await.unwrap();
+    lock.execute(sql!("lock table videos in share mode")).await.unwrap();
+    let locked_at = Instant::now();
+    while locked_at.elapsed() < Duration::from_secs(5) {
+        like().await;
+    }
+    lock.rollback().await;
+
+    let backlog = newest.get();
+    until("both nodes have caught up", async || {
+        like().await;
+        let wrong = sql!(
+            "select count(*) from videos where number between 2 and :backlog and likes <> 1",
+            backlog
+        );
+        db.one::<i64>(wrong).await.unwrap() == 0
     })
     .await;
 }
