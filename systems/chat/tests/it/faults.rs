@@ -1,10 +1,11 @@
 //! Crashes, restored backups, wrong clocks, and full disks.
 
+use std::cell::Cell;
 use std::net::TcpListener;
 use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use common::db::{Db, sql};
 use futures_util::future::try_join_all;
@@ -14,7 +15,7 @@ use tokio::task::block_in_place;
 use tokio::time::{sleep, timeout};
 
 use crate::socket::{Closed, Socket, message};
-use crate::support::{CHAT, OPTIONS, User, group, new_group, start};
+use crate::support::{CHAT, OPTIONS, User, database, group, new_group, start};
 
 const WRITERS: usize = 20;
 
@@ -274,4 +275,57 @@ async fn a_locked_conversation_does_not_delay_others() {
     }
 
     assert_eq!(Socket::of(&node, &users[0]).await.say(&quiet, "hello").await["offset"], 1);
+}
+
+/// Receipts keep arriving at two nodes during and after the lock. PostgreSQL rejects those of Eve,
+/// which are written by the same statement as those of the other members.
+#[tokio::test]
+async fn receipts_catch_up_after_their_table_was_locked() {
+    let data = Data::new();
+    if data.postgres().is_none() {
+        return testing::skip("run it with .ci/with-servers");
+    }
+
+    let nodes = [start(&data, &[]), start(&data, &[])];
+    let (id, [ada, bob, eve]) = new_group(&nodes[0]).await;
+    let db = database(&data).await.with_timeout(Duration::from_mins(1));
+    for statement in [
+        "insert into messages select id, seq, 'ada', null, '{}', 0
+         from conversations, generate_series(1, 300) as seq where owner = 'p0'",
+        "update conversations set last_seq = 300 where owner = 'p0'",
+        "alter table members add check (member <> 'p2' or delivered = 0)",
+    ] {
+        db.execute(sql!(statement)).await.unwrap();
+    }
+    let epoch =
+        Socket::of(&nodes[0], &ada).await.call("history", &id, json!({})).await["epoch"].take();
+
+    // In each round, the apps reconnect with a position that confirms one more message.
+    let offset = Cell::new(0);
+    let confirm = async || {
+        offset.set(offset.get() + 1);
+        let position = json!({ "recover": true, "epoch": epoch, "offset": offset.get() });
+        for (node, user) in [(0, &eve), (0, &ada), (1, &eve), (1, &bob)] {
+            let mut socket = Socket::of(&nodes[node], user).await;
+            socket.answers_pings = false;
+            assert_eq!(socket.call("subscribe", &id, position.clone()).await["recovered"], true);
+        }
+        sleep(Duration::from_millis(100)).await;
+    };
+
+    let mut lock = db.begin().await.unwrap();
+    lock.execute(sql!("lock table members in share mode")).await.unwrap();
+    let locked_at = Instant::now();
+    while locked_at.elapsed() < Duration::from_secs(5) {
+        confirm().await;
+    }
+    lock.rollback().await;
+
+    let backlog = offset.get();
+    until("both nodes have caught up", async || {
+        confirm().await;
+        ada.delivered(&nodes[0], &id).await > backlog
+            && bob.delivered(&nodes[1], &id).await > backlog
+    })
+    .await;
 }
