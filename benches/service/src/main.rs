@@ -1,6 +1,7 @@
 //! Compares an HTTP service that uses voussoir with the same service that uses similar crates.
 //!
 //! ```sh
+//! cd benches
 //! cargo run --release -p voussoir-benches-service
 //! ```
 //!

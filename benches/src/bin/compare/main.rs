@@ -1,6 +1,7 @@
 //! Writes the tables and the chart of `docs/COMPARE.md` from the figures in `docs/scoreboard.json`:
 //!
 //! ```text
+//! cd benches
 //! cargo run --release -p voussoir-benches --bin compare                   # after a change to the page
 //! cargo run --release -p voussoir-benches --bin compare -- 1.json 2.json  # after new runs of `scoreboard --json`
 //! ```
