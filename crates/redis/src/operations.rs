@@ -39,6 +39,10 @@
 //! * **If you renew a certificate**, you do not need to restart your service, because each new
 //!   connection rereads the files named in the URL. If the files are invalid, the connection logs a
 //!   warning and uses the previous certificates.
+//! * **If your plan delays commands above a limit**, leave room for two commands per second from
+//!   each process. During an outage, each process tests Redis that often, so these tests alone can
+//!   keep it too slow. If you have less room, set the [timeout](crate::Redis::with_timeout) to 1 s.
+//!   The price is that checks can then wait [1 to 4 s](#when-is-redis-down) for their fallback.
 //!
 //! # Permissions
 //!
