@@ -67,7 +67,7 @@ enum Fault {
     Lock,
     /// Calls that begin during the fault never return.
     Hang,
-    /// As many extra rows arrive at once as would otherwise arrive during the fault.
+    /// As many extra rows arrive together as would otherwise arrive during the fault.
     Burst,
 }
 
