@@ -10,6 +10,7 @@ mod laws;
 mod membership;
 mod models;
 mod must_use;
+mod new_quorum;
 mod quorums;
 mod recipe;
 mod repair;
