@@ -3,7 +3,7 @@ use std::time::Duration;
 use thiserror::Error;
 use voussoir_core::internal::RetryHint;
 
-/// The error of a pick that finds no backend. Its fields count the backends by the reason.
+/// The error of a pick that finds no backend.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[error(
     "no backend available: {backends} backends, of which {unhealthy} unhealthy, {ejected} ejected, \

@@ -49,7 +49,7 @@ pub struct Layout {
 pub struct IdParts {
     /// Milliseconds since the layout's epoch. [`Layout::time`] converts them to a time.
     pub timestamp: u64,
-    /// The id of the worker that made this id, including any subfields such as a data center.
+    /// The worker id, including any subfields such as a data center.
     pub worker: u64,
     /// The sequence number, which tells apart the ids that a worker made in the same millisecond.
     pub sequence: u64,
@@ -92,7 +92,7 @@ impl Layout {
         })
     }
 
-    /// Returns a layout that counts time from `epoch`, which is given as the time since 1970.
+    /// Returns a layout that counts time from `epoch`, a time since 1970.
     pub const fn with_epoch(self, epoch: Nanos) -> Self {
         Self { epoch, ..self }
     }
@@ -112,7 +112,7 @@ impl Layout {
         self.sequence_bits
     }
 
-    /// Returns the epoch, which is the time that a timestamp of 0 stands for.
+    /// Returns the time that a timestamp of 0 stands for.
     pub const fn epoch(&self) -> Nanos {
         self.epoch
     }

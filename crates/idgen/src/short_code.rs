@@ -50,7 +50,7 @@ impl ShortCode {
         Ok(Self { length: length as usize, feistel: Feistel::new(62_u64.pow(length), key) })
     }
 
-    /// Returns the number of possible codes, which is 62 to the power of the length.
+    /// Returns the number of possible codes: 62 to the power of the length.
     pub const fn capacity(&self) -> u64 {
         self.feistel.capacity()
     }

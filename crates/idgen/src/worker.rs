@@ -1,6 +1,6 @@
 use voussoir_core::ConfigError;
 
-/// Derives a worker id from a host name that ends with a number, such as the name of a pod in a
+/// Derives a worker id from a host name that ends with a number, such as that of a pod in a
 /// Kubernetes `StatefulSet`.
 ///
 /// The worker id is the number after the last `-`. Everything from the first dot on is ignored.

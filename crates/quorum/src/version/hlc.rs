@@ -73,7 +73,7 @@ impl Hlc {
         self.observe(HlcTime::ZERO)
     }
 
-    /// Advances the clock past `remote`, and returns a new timestamp that is later than `remote`.
+    /// Advances the clock past `remote`, and returns a new, later timestamp.
     ///
     /// ```
     /// # mod voussoir { pub use voussoir_quorum as quorum; }
@@ -195,7 +195,7 @@ impl HlcBuilder {
     }
 }
 
-/// The reason why an [`Hlc`] rejected a remote timestamp, or could not provide a new timestamp.
+/// Why an [`Hlc`] rejected a remote timestamp, or could not provide a new one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum HlcError {
@@ -210,7 +210,7 @@ pub enum HlcError {
         remote: HlcTime,
         /// How far ahead of the wall clock the first timestamp after `remote` would be.
         ahead: Duration,
-        /// The clock's `max_drift`, which is how far ahead a timestamp may be.
+        /// The clock's [`max_drift`](HlcBuilder::max_drift).
         max: Duration,
     },
     /// The wall clock was set back, and is now more than `max_drift` behind the last timestamp, so

@@ -7,8 +7,7 @@ use crate::decision::Decision;
 
 /// An exact sliding window, which allows `limit` requests in any period.
 ///
-/// The log remembers each request, so use it for small limits, or when you have to enforce a limit
-/// exactly.
+/// The log remembers each request, so use it for limits that are small or must be exact.
 ///
 /// ```
 /// # mod voussoir { pub use voussoir_ratelimit as ratelimit; }

@@ -30,8 +30,7 @@ pub(crate) struct Charge {
     reason = "the compiler then drops the fields that the caller does not read"
 )]
 impl Store {
-    /// Checks a request, and charges it if it is allowed. For a custom limit, the returned plan
-    /// contains only that limit. If the charge has a hold, the caller must
+    /// Checks a request, and charges it if it is allowed. If the charge has a hold, the caller must
     /// [`settle`](Self::settle) it.
     #[inline(always)]
     pub(crate) fn reserve(&self, key: &(impl AsKey + ?Sized), n: u32) -> (Decision, Plan, Charge) {
@@ -44,7 +43,7 @@ impl Store {
         )
     }
 
-    /// Replaces the `estimate` of a charge with its `actual` cost, and ends its hold.
+    /// Corrects a charge, and ends its hold.
     pub(crate) fn settle(&self, plan: &Plan, charge: Charge, estimate: u32, actual: u32) {
         let Charge { hash, is_custom, charged_at, hold } = charge;
         let mut shard = self.shard(hash).lock();

@@ -53,8 +53,7 @@ impl Wide {
         Ok(decision)
     }
 
-    /// Settles a reservation. Fails if the key has been evicted since, and there is no space to
-    /// store its excess.
+    /// Implements `Table::settle`.
     #[inline]
     pub(crate) fn settle(
         &mut self,
@@ -76,8 +75,7 @@ impl Wide {
         Ok(())
     }
 
-    /// Raises the count of each month in the plan to `used`. Returns whether one was lower, and
-    /// fails if the key is new and there is no space.
+    /// Implements `Table::raise`.
     pub(crate) fn raise(
         &mut self,
         plan: &Plan,

@@ -1,7 +1,7 @@
 use std::time::Duration;
 
-/// A node's response to a [`TombstoneSweep`](crate::TombstoneSweep), which says what the node has
-/// stored for a tombstone's key.
+/// What a node has stored for a tombstone's key, as reported to a
+/// [`TombstoneSweep`](crate::TombstoneSweep).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(::serde::Serialize, ::serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]
@@ -36,8 +36,7 @@ impl TombstoneStatus {
         }
     }
 
-    /// Returns whether this status permits removing the tombstone: the node either does not have
-    /// the key, or has had this tombstone for longer than `grace`.
+    /// Returns whether this status permits removing the tombstone.
     pub(super) fn is_settled(self, grace: Duration) -> bool {
         match self {
             Self::Absent => true,
