@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use test_support::size;
+use test_support::cases;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use voussoir_cache::write_behind::{BatchError, Store, Write};
@@ -339,7 +339,7 @@ async fn compare(scene: Scene, mode: Mode) -> Result<(), String> {
 
 #[tokio::test(start_paused = true)]
 async fn an_ordered_queue_catches_up_wherever_a_plain_queue_does() {
-    for seed in 0..size(64, 640) {
+    for seed in 0..cases(64, 640) {
         compare(Scene::new(seed), Mode::Ordered).await.unwrap();
     }
 }
