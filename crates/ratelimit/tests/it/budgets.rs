@@ -227,6 +227,17 @@ fn a_top_up_does_not_forget_a_bill_above_the_limit() {
     assert_eq!(left(&limiter, &custom("fixed 200/month")), 60);
 }
 
+/// Like any other call without a cost, and as in Redis.
+#[test]
+fn a_bill_of_0_does_not_switch_a_keys_limit() {
+    let (limiter, clock) = manual("blocked");
+    assert!(limiter.check_n(&custom("fixed 100/month"), 40).is_allowed());
+    limiter.raise_used(&custom("fixed 100/month day 15"), 0, now(&clock));
+
+    clock.advance(20 * DAY);
+    assert_eq!(left(&limiter, &custom("fixed 100/month")), 60);
+}
+
 #[test]
 fn a_count_is_lowered_by_removing_its_key_first() {
     for key in both_keys("fixed 100/month") {
