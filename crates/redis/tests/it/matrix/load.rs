@@ -53,7 +53,9 @@ async fn a_fleet_of_300_tls_clients_recovers_from_a_long_redis_stall() {
 #[ignore = "needs a quiet machine and an optimized build; `.ci/run long` runs it"]
 #[tokio::test]
 async fn a_slow_redis_causes_no_denials_if_when_down_is_set_to_allow() {
-    for (rate, command_millis) in [(7_000, 30), (16_000, 12)] {
+    // Each command of the neighbor stays below the timeout, but more checks arrive during it than
+    // the 256 that can be in flight. So they back up, however fast the machine is.
+    for (rate, command_millis) in [(12_000, 30), (16_000, 22)] {
         let Some(server) = server_of_long_run(&[]) else { return };
         let redis = try_connect(&server.url()).await.unwrap();
         let mut neighbor = server.connection();
