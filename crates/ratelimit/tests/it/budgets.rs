@@ -227,15 +227,21 @@ fn a_top_up_does_not_forget_a_bill_above_the_limit() {
     assert_eq!(left(&limiter, &custom("fixed 200/month")), 60);
 }
 
-/// Like any other call without a cost, and as in Redis.
 #[test]
-fn a_bill_of_0_does_not_switch_a_keys_limit() {
-    let (limiter, clock) = manual("blocked");
-    assert!(limiter.check_n(&custom("fixed 100/month"), 40).is_allowed());
-    limiter.raise_used(&custom("fixed 100/month day 15"), 0, now(&clock));
+fn a_bill_of_0_or_of_another_month_does_not_switch_a_keys_limit() {
+    // On January 20, the key's month has begun on the 1st, and that of the bill on the 15th.
+    for (used, day) in [(0, 20), (70, 14), (70, 46)] {
+        let (limiter, clock) = manual("blocked");
+        clock.advance(19 * DAY);
+        assert!(limiter.check_n(&custom("fixed 100/month"), 40).is_allowed());
 
-    clock.advance(20 * DAY);
-    assert_eq!(left(&limiter, &custom("fixed 100/month")), 60);
+        let as_of = UNIX_EPOCH + (day - 1) * DAY;
+        limiter.raise_used(&custom("fixed 100/month day 15"), used, as_of);
+        assert_eq!(left(&limiter, &custom("fixed 100/month")), 60);
+
+        clock.advance(12 * DAY);
+        assert_eq!(left(&limiter, &custom("fixed 100/month")), 100, "{used} on day {day}");
+    }
 }
 
 #[test]
