@@ -6,7 +6,7 @@ use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 use voussoir_breaker::{
     BreakerEvent, BreakerState, CircuitBreaker, CircuitBreakerBuilder, ManualClock, Permit, Policy,
     PolicyBuilder,
@@ -68,9 +68,11 @@ impl Events {
 /// Asserts that a stalled service is healthy again after two minutes.
 ///
 /// Between them, the processes make 48 calls per second. The service can handle 80, finishes even
-/// the calls that have timed out, and begins with a backlog of 5 s.
+/// the calls that have timed out, and begins with a backlog of 5 s. Callers leave after their
+/// `patience`.
 pub(crate) async fn assert_fleet_recovers(
     processes: usize,
+    patience: Duration,
     configure: impl FnOnce(PolicyBuilder) -> PolicyBuilder,
 ) {
     let options = Policy::builder().timeout(5 * SECOND).attempt_timeout(SECOND).idempotent();
@@ -87,11 +89,12 @@ pub(crate) async fn assert_fleet_recovers(
             *end = Instant::now().max(*end) + SECOND / 80;
             sleep_until(*end).map(Ok::<(), ()>)
         };
-        calls.push(tokio::spawn(async move { policy.call_async(request).await }));
+        let call = async move { policy.call_async(request).await };
+        calls.push(tokio::spawn(timeout(patience, call)));
         sleep(SECOND / 48).await;
     }
 
     for call in calls.split_off(48 * 120) {
-        assert_eq!(call.await.unwrap(), Ok(()));
+        assert_eq!(call.await.unwrap(), Ok(Ok(())));
     }
 }
