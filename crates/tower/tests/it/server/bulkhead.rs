@@ -1,5 +1,6 @@
 //! Limits on concurrent requests.
 
+use std::convert::Infallible;
 use std::panic::AssertUnwindSafe;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, mpsc};
@@ -242,4 +243,34 @@ async fn excess_requests_are_rejected_even_if_handlers_never_await() {
 
     let median = |latencies: &[u32]| latencies[latencies.len() / 2];
     assert!(5 * median(&limited) <= median(&unlimited), "{limited:?}\n{unlimited:?}");
+}
+
+/// Each handler that ends admits a queued request, so the runtime always has a task to run.
+#[tokio::test]
+async fn a_queue_of_computing_handlers_does_not_starve_timers() {
+    const REQUESTS: u32 = 60;
+
+    let finished = Arc::new(AtomicU32::new(0));
+    let counter = Arc::clone(&finished);
+    let handler = service_fn(move |_| {
+        let counter = Arc::clone(&counter);
+        async move {
+            std::thread::sleep(Duration::from_millis(3));
+            counter.fetch_add(1, Ordering::Relaxed);
+            Ok::<_, Infallible>(Response::new(Body::empty()))
+        }
+    });
+    let bulkhead = Bulkhead::builder(1).queue(REQUESTS, Duration::MAX).build();
+    let service = BulkheadLayer::new(bulkhead).layer(handler);
+    for _ in 0..REQUESTS {
+        tokio::spawn(service.clone().oneshot(get("/")));
+    }
+
+    let mut before = 0;
+    while before < REQUESTS {
+        sleep(Duration::from_millis(1)).await;
+        let now = finished.load(Ordering::Relaxed);
+        assert!(now - before <= 4, "a timer of 1 ms waited for {} handlers", now - before);
+        before = now;
+    }
 }
