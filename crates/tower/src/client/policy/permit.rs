@@ -33,9 +33,9 @@ pub(super) fn follow_body(
         let shared = Shared { permit: Some(permit), queue: VecDeque::new(), has_outcome: false };
         let shared = Arc::new(Mutex::new(shared));
         tokio::spawn(report_success_at(Instant::now() + LONG_BODY, Arc::downgrade(&shared)));
-        Report::new(attempt, classifier, None, shared)
+        Report::new(Some(attempt), classifier, None, shared)
     } else {
-        Report::new(attempt, classifier, None, permit)
+        Report::new(Some(attempt), classifier, None, permit)
     };
 
     report.on_headers();
