@@ -183,7 +183,7 @@ async fn a_running_job_keeps_its_lock_through_an_eviction() {
         evict_all(&server);
         assert!(!is_free(&locks).await);
 
-        // Earlier releases only look at the lock's own key.
+        // A handle without the eviction check only looks at the lock's own key.
         let is_restored = async || server.query::<bool>("EXISTS lock:{3}:invoices");
         eventually("a renewal has restored the key", is_restored).await;
         evict_all(&server);
