@@ -187,7 +187,7 @@ impl<T: Hint> Relay<T> {
 
     /// Subscribes, and delivers hints until the subscription fails.
     async fn receive(&self) -> Result<!, Error> {
-        let mut messages = self.redis.subscribe(&self.channel).await?.into_on_message();
+        let mut messages = self.redis.subscribe(&self.channel).await?;
         let mut deadline = Instant::now() + HEARTBEAT + TIMEOUT;
 
         // Wake the publisher, so that a heartbeat confirms the new subscription right away.
@@ -198,7 +198,7 @@ impl<T: Hint> Relay<T> {
             let message = message.map_err(|_| "the node does not hear its own messages")?;
             let message = message.ok_or("Redis has closed the connection")?;
 
-            match serde_json::from_slice::<Message<T>>(message.get_payload_bytes()) {
+            match serde_json::from_slice::<Message<T>>(&message) {
                 Ok(message) if message.node == self.node => {
                     deadline = Instant::now() + HEARTBEAT + TIMEOUT;
                     if !self.set_is_up(true) {
