@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use redis::ToRedisArgs;
+use redis::{ToRedisArgs, Value};
 use tokio::runtime::Handle;
 use tokio::time::Instant;
 use voussoir_core::internal::random_id;
@@ -75,6 +75,7 @@ impl Sweeps {
 
 impl Redis {
     /// If a sweep is due, runs `script` in the background, with the next ledger as its only key.
+    /// Repeats the script for as long as it replies `MORE`.
     pub(crate) fn sweep_if_due<A: ToRedisArgs>(
         &self,
         kind: LedgerKind,
@@ -84,9 +85,18 @@ impl Redis {
         let Some(slot) = self.shared.sweeps.take_due_slot(kind) else { return };
         let Ok(runtime) = Handle::try_current() else { return };
 
-        let request = Request::script(script, &[kind.ledger_in(slot)], arguments());
+        let arguments = arguments().to_redis_args();
+        let request = move || Request::script(script, &[kind.ledger_in(slot)], &arguments);
         let redis = self.clone();
         // A failure harms no caller, and the next round makes up for it.
-        runtime.spawn(async move { _ = redis.topology().call(request, redis.timeouts()).await });
+        runtime.spawn(async move {
+            let more = Value::SimpleString("MORE".into());
+            while redis
+                .topology()
+                .call(request(), redis.timeouts())
+                .await
+                .is_ok_and(|it| it == more)
+            {}
+        });
     }
 }
