@@ -214,12 +214,34 @@ async fn a_former_holder_cannot_free_the_evicted_lock_of_the_next() {
     assert_eq!(Work::Job.run(&redis, "invoices").await, Ok(false));
 }
 
-/// Runs the commands that the page of `SharedLock::new` prints.
-fn free_by_hand(server: &Server) {
+/// Returns the commands that the page of `SharedLock::new` prints.
+fn commands_to_free_a_lock() -> impl Iterator<Item = &'static str> {
     let lines = include_str!("../../src/lock.rs").lines();
-    let commands = lines.filter(|line| line.ends_with(" lock:{3}:invoices"));
-    let commands: Vec<_> = commands.map(|line| line.trim().trim_start_matches("/// ")).collect();
-    crate::stored::load(server, &commands.join("\n"));
+    let lines = lines.map(|line| line.trim().trim_start_matches("/// "));
+    lines.skip_while(|line| *line != "```text").skip(1).take_while(|line| *line != "```")
+}
+
+fn free_by_hand(server: &Server) {
+    commands_to_free_a_lock().for_each(|command| crate::stored::load(server, command));
+}
+
+#[tokio::test]
+async fn an_operator_who_types_slowly_can_free_the_lock_of_a_hung_holder() {
+    let Some(server) = hosted_server("") else { return };
+    let redis = connect(&server).await;
+    let locks = SharedLock::new(&redis).ttl(Duration::from_secs(3)).unwrap();
+
+    let hang = async |_| {
+        for command in commands_to_free_a_lock() {
+            let calls = server.calls_of("pexpire");
+            eventually("the lock is renewed", async || server.calls_of("pexpire") > calls).await;
+            crate::stored::load(&server, command);
+        }
+        assert_eq!(Work::Job.run(&redis, "invoices").await, Ok(true));
+        pending::<()>().await;
+    };
+    assert_matches!(locks.run("invoices", hang).await, Err(RedisError::LockLost));
+    assert_eq!(Work::Job.run(&redis, "invoices").await, Ok(false));
 }
 
 #[tokio::test]
@@ -237,23 +259,27 @@ async fn an_operator_can_free_a_lock() {
     }
 }
 
-#[tokio::test]
-async fn the_evicted_lock_of_a_dead_process_ends_with_its_ttl() {
+#[test]
+fn the_evicted_lock_of_a_dead_process_ends_with_its_ttl() {
     let Some(server) = hosted_server("") else { return };
-    let locks = SharedLock::new(&connect(&server).await).ttl(Duration::from_secs(2)).unwrap();
+    let process = || tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    let locks = async || SharedLock::new(&connect(&server).await).ttl(Duration::from_secs(2));
 
+    let dead = process();
+    let holder = dead.block_on(locks()).unwrap();
     let (started, has_started) = tokio::sync::oneshot::channel();
-    let mut job = Box::pin(locks.run("k", async |_| {
+    let job = async |_| {
         started.send(()).unwrap();
         pending::<()>().await;
-    }));
-    tokio::select! {
-        result = &mut job => panic!("{result:?}"),
-        _ = has_started => evict_all(&server),
-    }
+    };
+    dead.spawn(async move { holder.run("k", job).await });
+    dead.block_on(has_started).unwrap();
+    evict_all(&server);
 
-    // Nobody polls `job`, so it neither renews nor releases its lock.
-    let next = locks.run_within("k", Duration::from_secs(30), async |_| ()).await;
+    // Nobody drives the runtime `dead`, so it neither renews nor releases its lock.
+    let next = process().block_on(async {
+        locks().await.unwrap().run_within("k", Duration::from_secs(30), async |_| ()).await
+    });
     assert_eq!(next.unwrap(), Some(()));
 }
 
