@@ -65,4 +65,18 @@ fn a_fallback_keeps_its_mark_and_its_index() {
     assert_eq!(marks(Decision::strictest([strictest])), (true, 0));
     assert!(strictest.into_result().unwrap_err().decision().is_fallback());
     assert_eq!(marks(allowed), (false, 0));
+    assert!(!strictest.is_unavailable());
+}
+
+#[test]
+fn an_unavailable_limiter_does_not_blame_the_client() {
+    let allowed = Decision::allow(9, 1, 5, SECOND, Duration::ZERO);
+    let refused = Decision::deny(9, 1, 0, SECOND, SECOND).into_unavailable();
+
+    let strictest = Decision::strictest([allowed, refused]).after(SECOND / 2);
+    assert!(strictest.is_unavailable() && strictest.is_fallback());
+    assert_eq!(strictest.limit_index(), 1);
+
+    let message = refused.into_result().unwrap_err().to_string();
+    assert_eq!(message, "the rate limit cannot be checked; retry after 1s");
 }

@@ -24,7 +24,8 @@ pub enum WhenDown {
     /// Fails open: allows all requests.
     Allow,
     /// Fails closed: denies all requests, and asks clients to retry after a second. Every key
-    /// appears to have no tokens left.
+    /// appears to have no tokens left, so [`Decision::is_unavailable`] marks these decisions, and
+    /// `RateLimitLayer` answers with status 503.
     Deny,
     /// Limits requests by counting them in this process's memory. Each key starts with the number
     /// of tokens that this process last saw it have in Redis. This is the default, with one node.
@@ -79,7 +80,7 @@ impl SharedLimiter {
 
         let decision = match config.when_down {
             WhenDown::Local { .. } => self.0.local.apply(key, operation, target.local_cost(n)).0,
-            WhenDown::Deny => target.refuse(operation, n),
+            WhenDown::Deny => target.refuse(operation, n).into_unavailable(),
             WhenDown::Allow => Decision::strictest(target.stored().uncounted(n)),
         };
         decision.into_fallback()

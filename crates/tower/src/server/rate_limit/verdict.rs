@@ -20,7 +20,8 @@ impl RateLimitVerdict {
     }
 
     /// Returns the HTTP status: 200 if the request is allowed, and 429 if it exceeds a limit. A
-    /// request that is refused for [another reason](crate::RefusalReason) gets 400, 401, or 500.
+    /// request that is refused for [another reason](crate::RefusalReason) gets 400, 401, 500, or
+    /// 503.
     pub fn status(&self) -> u16 {
         self.refusal.map_or(StatusCode::OK, |refusal| refusal.status()).as_u16()
     }
