@@ -43,6 +43,9 @@ impl Throttle {
         let limit = TokenBucket::new(count, period).burst(max_burst + 1);
         let (decision, _) =
             self.0.check_n(&Key::new(id.as_str()).with_limit(limit), quantity).await;
+        if decision.is_unavailable() {
+            return Err("the limit cannot be checked, because Redis is unavailable".into());
+        }
 
         let retry_after = decision.into_result().err().and_then(|denied| denied.retry_after_secs());
         let numbers = [

@@ -9,7 +9,8 @@ use voussoir::tower::HeaderStyle;
 #[derive(Debug)]
 pub struct Verdict {
     /// The status: 200 if the request is allowed, 429 if it exceeds a limit, 401 if a required key
-    /// is missing, and 400 if the request is invalid or its path is ambiguous.
+    /// is missing, 400 if the request is invalid or its path is ambiguous, and 503 if a limiter
+    /// fails closed.
     pub status: StatusCode,
     /// The rate limit headers for the strictest limit. A refusal also has `Cache-Control`, and a
     /// 401 has `WWW-Authenticate`.
@@ -30,12 +31,13 @@ pub(super) enum Refusal {
 
 impl Verdict {
     pub(super) fn new(limit: Option<(Decision, Plan)>, refusal: Option<Refusal>) -> Self {
-        let is_denied = limit.as_ref().is_some_and(|(decision, _)| !decision.is_allowed());
-        let status = match refusal {
-            _ if is_denied => StatusCode::TOO_MANY_REQUESTS,
-            Some(Refusal::Invalid | Refusal::PathAmbiguous) => StatusCode::BAD_REQUEST,
-            Some(Refusal::KeyMissing) => StatusCode::UNAUTHORIZED,
-            None => StatusCode::OK,
+        let denial = limit.as_ref().map(|(decision, _)| decision).filter(|it| !it.is_allowed());
+        let status = match (denial, refusal) {
+            (Some(denial), _) if denial.is_unavailable() => StatusCode::SERVICE_UNAVAILABLE,
+            (Some(_), _) => StatusCode::TOO_MANY_REQUESTS,
+            (None, Some(Refusal::Invalid | Refusal::PathAmbiguous)) => StatusCode::BAD_REQUEST,
+            (None, Some(Refusal::KeyMissing)) => StatusCode::UNAUTHORIZED,
+            (None, None) => StatusCode::OK,
         };
 
         let mut headers = HeaderMap::new();

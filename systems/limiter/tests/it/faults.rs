@@ -101,6 +101,12 @@ async fn in_a_redis_outage_the_when_down_option_decides_after_at_most_one_timeou
             nodes[0].allows(1).await;
             assert!(start.elapsed() < 2 * TIMEOUT, "{fault}: {:?}", start.elapsed());
             assert_eq!(allowed(nodes, 2, 30).await, *expected, "{fault}");
+
+            let next = nodes[0].question(2, "/").send().await.unwrap();
+            let is_closed = *expected == 0;
+            assert_eq!(next.status() == 503, is_closed, "{fault}");
+            assert_eq!(next.headers().contains_key("ratelimit"), !is_closed, "{fault}");
+            assert_eq!(nodes[0].throttle::<()>("ada 0 1 60").is_err(), is_closed, "{fault}");
         }))
         .await;
 

@@ -10,6 +10,7 @@ use tokio::net::{TcpListener, TcpStream};
 use crate::node::{EXAMPLE_RULES, Node};
 use crate::servers::Server;
 
+const CADDY: &str = "caddy run --adapter caddyfile --config config";
 const NGINX: &str = "nginx -e stderr -p . -c config";
 
 /// The parts from which the tests build different spellings of a login request. For each part,
@@ -48,9 +49,8 @@ const OVERRIDES: [(&str, &str); 10] = [
 
 #[tokio::test]
 async fn no_request_evades_the_rate_limit_behind_caddy_with_the_example_caddyfile() {
-    let command = "caddy run --adapter caddyfile --config config";
     // Expect 200 for the path `/a<b`, because Caddy escapes the `<`, so the service accepts it.
-    cannot_be_evaded(command, include_str!("../../Caddyfile"), 200).await;
+    cannot_be_evaded(CADDY, include_str!("../../Caddyfile"), 200).await;
 }
 
 #[tokio::test]
@@ -66,6 +66,22 @@ async fn nginx_responds_with_500_if_the_limiter_does_not_trust_its_address() {
     let node = Node::start(EXAMPLE_RULES, "--trust 10.0.0.0/8").await;
     let Some(proxy) = start_proxy(&node, NGINX, &nginx_conf()).await else { return };
     assert_eq!(send(&proxy, "GET /", "").await, 500);
+}
+
+#[tokio::test]
+async fn clients_get_503_behind_either_proxy_if_the_limiter_fails_closed() {
+    let Some(redis) = Server::redis().await else { return };
+    let node = Node::start(EXAMPLE_RULES, &format!("{} --when-down deny", redis.options())).await;
+    redis.signal("-KILL");
+
+    for (command, config) in [(NGINX, &*nginx_conf()), (CADDY, include_str!("../../Caddyfile"))] {
+        let Some(proxy) = start_proxy(&node, command, config).await else { return };
+        let response = node.http.get(format!("http://{}/", proxy.address)).send().await.unwrap();
+
+        assert_eq!(response.status(), 503, "{command}");
+        assert_eq!(response.headers()["retry-after"], "1", "{command}");
+        assert!(!response.headers().contains_key("ratelimit"), "{command}");
+    }
 }
 
 fn nginx_conf() -> String {
