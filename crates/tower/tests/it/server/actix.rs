@@ -1,12 +1,17 @@
 //! Tests `RateLimitLayer` as middleware for actix-web. The tests in the `search` module and in
 //! `examples/frameworks` also run the layer in a real server.
 
+use std::time::Duration;
+
 use actix_web::middleware::Logger;
 use actix_web::test::{TestRequest, call_service, init_service};
 use actix_web::{App, web};
 use axum::{Router, body::Body, routing::get};
 use tower::ServiceExt;
-use voussoir_ratelimit::{ManualClock, RateLimiter, TokenBucket};
+use voussoir_ratelimit::{
+    Answer, ConfigError, Decision, Key, ManualClock, Plan, RateLimit, RateLimiter,
+    RateLimiterBuilder, RestartedLimit, StoreError, TokenBucket,
+};
 use voussoir_tower::{ClientSource, HeaderStyle, RateLimitLayer, Refusal, TrustedProxies};
 
 #[tokio::test]
@@ -38,6 +43,26 @@ async fn nested_limits_give_the_same_responses_as_in_axum() {
             assert_eq!(got.response().extensions().get::<Refusal>(), expected.extensions().get());
         }
     }
+}
+
+#[tokio::test]
+async fn an_outer_limit_adds_no_quota_to_the_503_of_an_inner_one() {
+    let inner = || RateLimitLayer::by_key(FailingClosed, |_| Some("ada".into()));
+    let outer = || layer((9, HeaderStyle::Draft11));
+    let client = ("x-forwarded-for", "203.0.113.7");
+
+    let actix = App::new().wrap(inner()).wrap(outer());
+    let actix = init_service(actix.route("/", web::get().to(async || "hello"))).await;
+    let from_actix =
+        call_service(&actix, TestRequest::get().append_header(client).to_request()).await;
+
+    let axum = Router::new().route("/", get("hello")).layer(inner()).layer(outer());
+    let request = http::Request::get("/").header(client.0, client.1);
+    let from_axum = axum.oneshot(request.body(Body::empty()).unwrap()).await.unwrap();
+
+    let expected = lines([("cache-control", "no-store"), ("retry-after", "1")]);
+    assert_eq!([from_actix.status().as_u16(), from_axum.status().as_u16()], [503; 2]);
+    assert_eq!([lines(from_actix.headers()), lines(from_axum.headers())], [&*expected; 2]);
 }
 
 #[tokio::test]
@@ -91,6 +116,41 @@ async fn unusual_request_targets_cannot_bypass_a_limit_on_a_path() {
     for (target, status) in [("http://%6Cogin@host/%6Cogin", 429), (long.as_str(), 400)] {
         let request = TestRequest::with_uri(target).to_request();
         assert_eq!(call_service(&app, request).await.status(), status, "{target:.30}");
+    }
+}
+
+/// A shared limiter whose store is down.
+struct FailingClosed;
+
+impl RateLimit for FailingClosed {
+    fn check_n(&self, _: &Key<'_>, n: u32) -> Answer<(Decision, Plan)> {
+        let wait = Duration::from_secs(1);
+        let refusal = Decision::deny(5, n, 0, wait, wait).into_unavailable();
+        Answer::Now((refusal, Plan::new("shared", TokenBucket::per_day(5))))
+    }
+
+    fn peek_n(&self, _: &Key<'_>, _: u32) -> Answer<(Decision, Plan)> {
+        unreachable!()
+    }
+
+    fn take(&self, _: &Key<'_>, _: u32, _: bool) -> Answer<Decision> {
+        unreachable!()
+    }
+
+    fn refund(&self, _: &Key<'_>, _: u32) -> Answer<Result<(), StoreError>> {
+        unreachable!()
+    }
+
+    fn force_consume(&self, _: &Key<'_>, _: u32) -> Answer<Result<(), StoreError>> {
+        unreachable!()
+    }
+
+    fn remove(&self, _: &Key<'_>) -> Answer<Result<bool, StoreError>> {
+        unreachable!()
+    }
+
+    fn reconfigure(&self, _: RateLimiterBuilder) -> Result<Vec<RestartedLimit>, ConfigError> {
+        unreachable!()
     }
 }
 
