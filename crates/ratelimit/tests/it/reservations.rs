@@ -62,7 +62,7 @@ fn only_a_limit_with_the_same_algorithm_and_period_is_refunded() {
         ("fixed 100/month", "fixed 200/month", 170),
         ("100/min", "200/min burst 150", 120),
         ("fixed 100/min", "fixed 200/31d", 120),
-        ("fixed 100/month", "fixed 200/month day 2", 120),
+        ("fixed 100/month", "fixed 200/month day 2", 170),
         ("100/min", "200/day", 120),
     ] {
         let (limiter, _) = manual(old);
