@@ -83,8 +83,7 @@ fn raise(requests: &Requests<u64>) -> Case {
     let as_of = SystemTime::now();
     let ours = requests.contestant("voussoir", move |key| {
         black_box(&running);
-        limiter.raise_used(key, next_bill(), as_of);
-        true
+        limiter.raise_used(key, next_bill(), as_of).is_ok()
     });
 
     let limiter = budget(keys.iter().copied());

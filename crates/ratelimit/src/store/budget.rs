@@ -2,6 +2,9 @@
 
 use std::time::Duration;
 
+use voussoir_core::ConfigError;
+
+use crate::algorithm::calendar_month::require_month;
 use crate::decision::Decision;
 use crate::key::{AsKey, Scope};
 use crate::limit::Limit;
@@ -81,7 +84,13 @@ impl Store {
         }
     }
 
-    pub(crate) fn raise(&self, hash: u64, scope: Scope<'_>, used: u32, as_of: u64) {
+    pub(crate) fn raise(
+        &self,
+        hash: u64,
+        scope: Scope<'_>,
+        used: u32,
+        as_of: u64,
+    ) -> Result<(), ConfigError> {
         loop {
             let mut shard = self.shard(hash).lock();
             let now = self.exact_time(&mut shard);
@@ -90,17 +99,22 @@ impl Store {
                 Scope::Plan(name) => {
                     let Shard { tables, index, .. } = &mut *shard;
                     let table = table::of_plan(tables, index.as_ref(), name);
+                    require_month(table.plan.limits())?;
                     let count = self.plan_id(&table.plan);
                     table.raise(hash, used, as_of, now).map(|raised| raised.then_some(count))
                 }
                 Scope::Custom(limit) => {
+                    require_month(&[limit])?;
                     let result = shard.custom.raise(hash, limit, used, as_of, now);
                     result.map(|raised| raised.then_some(CountId::CUSTOM_MONTH))
                 }
             };
             match result {
-                Ok(Some(count)) => return self.replace_estimates(&mut shard, hash, count),
-                Ok(None) => return,
+                Ok(Some(count)) => {
+                    self.replace_estimates(&mut shard, hash, count);
+                    return Ok(());
+                }
+                Ok(None) => return Ok(()),
                 Err(turn) => self.make_room(shard, turn, scope),
             }
         }

@@ -155,7 +155,7 @@ fn a_bill_that_lags_hands_out_no_budget() {
         let mut running = Vec::new();
         for _ in 0..9 {
             running.extend((0..4).filter_map(|_| limiter.reserve(&key, 100).ok()));
-            limiter.raise_used(&key, 50, now(&clock));
+            limiter.raise_used(&key, 50, now(&clock)).unwrap();
         }
         assert_eq!(running.len(), 10);
     }
@@ -166,7 +166,7 @@ fn calls_that_outlast_a_raise_add_their_whole_cost() {
     for key in both_keys("fixed 1000/month") {
         let (limiter, clock) = manual("fixed 1000/month");
         let [cheap, exact, costly, dropped] = [10; 4].map(|n| limiter.reserve(&key, n).unwrap());
-        limiter.raise_used(&key, 500, now(&clock));
+        limiter.raise_used(&key, 500, now(&clock)).unwrap();
         let later = limiter.reserve(&key, 10).unwrap();
 
         cheap.settle(1);
@@ -185,14 +185,33 @@ fn a_raise_changes_nothing_but_the_month_of_its_key() {
     let running = others.map(|key| limiter.reserve(&key, 30).unwrap());
     let own = limiter.reserve("ada", 30).unwrap();
 
-    limiter.raise_used("ada", 800, now(&clock));
-    limiter.raise_used(&custom("100/day"), 90, now(&clock));
+    limiter.raise_used("ada", 800, now(&clock)).unwrap();
+    assert!(limiter.raise_used(&custom("100/day"), 90, now(&clock)).is_err());
     for reservation in running.into_iter().chain([own]) {
         reservation.settle(20);
     }
 
     assert_eq!(others.map(|key| left(&limiter, &key)), [80; 3]);
     assert_eq!(left(&limiter, &Key::new("ada")), 80);
+}
+
+#[test]
+fn a_raise_needs_a_month_unless_the_key_is_unlimited() {
+    for (limit, is_ok) in [
+        ("fixed 100/month", true),
+        ("fixed 0/month", true),
+        ("unlimited", true),
+        ("fixed 100/week", false),
+        ("100/s", false),
+        ("blocked", false),
+    ] {
+        let (limiter, clock) = manual(limit);
+        for key in both_keys(limit) {
+            for (used, as_of) in [(9, now(&clock)), (0, now(&clock)), (9, UNIX_EPOCH - DAY)] {
+                assert_eq!(limiter.raise_used(&key, used, as_of).is_ok(), is_ok, "{limit}");
+            }
+        }
+    }
 }
 
 #[test]
@@ -205,12 +224,12 @@ fn a_bill_of_another_month_is_ignored() {
         let tick = Duration::from_nanos(100);
 
         for as_of in [start - tick, end, UNIX_EPOCH - DAY, UNIX_EPOCH + 999_999 * DAY] {
-            limiter.raise_used(&key, 99, as_of);
+            limiter.raise_used(&key, 99, as_of).unwrap();
         }
         assert!(limiter.is_empty());
 
         for (used, as_of) in [(10, start), (20, end - tick)] {
-            limiter.raise_used(&key, used, as_of);
+            limiter.raise_used(&key, used, as_of).unwrap();
             assert_eq!(left(&limiter, &key), 100 - used);
         }
     }
@@ -219,11 +238,11 @@ fn a_bill_of_another_month_is_ignored() {
 #[test]
 fn a_top_up_does_not_forget_a_bill_above_the_limit() {
     let (limiter, clock) = manual("blocked");
-    limiter.raise_used(&custom("fixed 100/month"), 130, now(&clock));
-    limiter.raise_used(&custom("fixed 100/month"), 120, now(&clock));
+    limiter.raise_used(&custom("fixed 100/month"), 130, now(&clock)).unwrap();
+    limiter.raise_used(&custom("fixed 100/month"), 120, now(&clock)).unwrap();
     assert_eq!(left(&limiter, &custom("fixed 200/month")), 70);
 
-    limiter.raise_used(&custom("fixed 50/month"), 140, now(&clock));
+    limiter.raise_used(&custom("fixed 50/month"), 140, now(&clock)).unwrap();
     assert_eq!(left(&limiter, &custom("fixed 200/month")), 60);
 }
 
@@ -236,7 +255,7 @@ fn a_bill_of_0_or_of_another_month_does_not_switch_a_keys_limit() {
         assert!(limiter.check_n(&custom("fixed 100/month"), 40).is_allowed());
 
         let as_of = UNIX_EPOCH + (day - 1) * DAY;
-        limiter.raise_used(&custom("fixed 100/month day 15"), used, as_of);
+        limiter.raise_used(&custom("fixed 100/month day 15"), used, as_of).unwrap();
         assert_eq!(left(&limiter, &custom("fixed 100/month")), 60);
 
         clock.advance(12 * DAY);
@@ -252,7 +271,7 @@ fn a_count_is_lowered_by_removing_its_key_first() {
         let running = limiter.reserve(&key, 30).unwrap();
 
         assert!(limiter.remove("ada"));
-        limiter.raise_used(&key, 20, now(&clock));
+        limiter.raise_used(&key, 20, now(&clock)).unwrap();
         running.settle(5);
         assert_eq!(left(&limiter, &key), 75);
     }
@@ -266,7 +285,7 @@ fn a_raise_replaces_the_estimates_of_a_retired_plan() {
     let running = limiter.reserve(&Key::new("ada").with_plan("old"), 30).unwrap();
 
     limiter.reconfigure(CalendarMonth::new(100)).unwrap();
-    limiter.raise_used("ada", 50, now(&clock));
+    limiter.raise_used("ada", 50, now(&clock)).unwrap();
     running.settle(10);
     assert_eq!(left(&limiter, &Key::new("ada")), 40);
 }
@@ -280,7 +299,7 @@ fn a_raise_is_stored_even_if_the_limiter_is_full() {
         assert!(limiter.check("bob").is_allowed());
         assert!(limiter.check(&Key::new("bob").with_limit(CalendarMonth::new(9))).is_allowed());
 
-        limiter.raise_used(&key, 70, now(&clock));
+        limiter.raise_used(&key, 70, now(&clock)).unwrap();
         assert_eq!((left(&limiter, &key), limiter.len()), (30, 2));
     }
 }
@@ -299,7 +318,7 @@ fn raising_to_the_bill_under_load_keeps_the_count_exact() {
                     limiter.reserve("ada", estimate).unwrap().settle(5);
                     *bill.lock() += 5;
                     let billed = *bill.lock();
-                    limiter.raise_used("ada", billed, UNIX_EPOCH);
+                    limiter.raise_used("ada", billed, UNIX_EPOCH).unwrap();
                 }
             });
         }

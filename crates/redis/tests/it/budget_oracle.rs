@@ -118,7 +118,7 @@ impl Budget {
 
     async fn raise(&self, used: u32) {
         let as_of = UNIX_EPOCH + self.clock.now().as_duration();
-        self.local.raise_used(&self.key(), used, as_of);
+        self.local.raise_used(&self.key(), used, as_of).unwrap();
         self.shared.raise_used(&self.key(), used, as_of).await.unwrap();
     }
 
