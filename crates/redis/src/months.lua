@@ -15,15 +15,15 @@
 local ledger = KEYS[#KEYS]
 KEYS[#KEYS] = nil
 
--- Deletes up to `most` keys that have ended.
+-- Deletes up to `most` keys that have ended. If Redis refuses that, returns its error.
 local function remove_ended(most, now)
     for _, member in ipairs(redis.call('ZRANGE', ledger, '-inf', now / 86400e6, 'BYSCORE', 'LIMIT', 0, most)) do
         local hash = string.format('%08x%08x%08x%08x%08x', struct.unpack('>I4I4I4I4I4', member))
         local ended = 'limit:{' .. hash .. '}:' .. string.sub(member, 21)
 
-        -- The caller could not declare this key, so reading it fails if a cluster has just moved it.
+        -- The caller could not declare this key. Some servers forbid that, and a cluster may have just moved it.
         local expiry = redis.pcall('PTTL', ended)
-        if type(expiry) ~= 'number' then return end
+        if type(expiry) ~= 'number' then return expiry end
 
         -- If the key has an expiry, it was last written without the ledger, and may still be needed.
         if expiry == -1 then redis.call('DEL', ended) end

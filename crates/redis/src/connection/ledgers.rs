@@ -15,9 +15,13 @@ use super::Redis;
 use super::call::Request;
 use super::cluster::{SLOTS, slot, tag_for_slot};
 use super::script::Script;
+use crate::error::RedisError;
 
 /// With this interval, one process goes through all slots in two days.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(10);
+
+/// Only calls start sweeps, so after a pause, one call makes up for as many as this.
+const MAX_SWEEPS_AT_ONCE: u16 = 60;
 
 #[derive(Clone, Copy)]
 pub(crate) enum LedgerKind {
@@ -53,8 +57,8 @@ struct Sweep {
 }
 
 impl Sweeps {
-    /// Returns the next slot if it is time to sweep it, and then counts it as swept.
-    fn take_due_slot(&self, kind: LedgerKind) -> Option<u16> {
+    /// Returns the slots that it is time to sweep, and counts them as swept.
+    fn take_due_slots(&self, kind: LedgerKind) -> Option<impl Iterator<Item = u16> + use<>> {
         let now = Instant::now();
         let mut next = match kind {
             LedgerKind::Months => self.months.lock(),
@@ -64,29 +68,45 @@ impl Sweeps {
         // Start anywhere, so that a fleet, or a process that restarts often, covers all slots.
         let first = || Sweep { due_at: now + SWEEP_INTERVAL, slot: random_id() as u16 % SLOTS };
         let next = next.get_or_insert_with(first);
-        if now < next.due_at {
-            return None;
-        }
+        let overdue = now.checked_duration_since(next.due_at)?;
 
-        *next = Sweep { due_at: now + SWEEP_INTERVAL, slot: (next.slot + 1) % SLOTS };
-        Some(next.slot)
+        let missed = overdue.as_secs() / SWEEP_INTERVAL.as_secs();
+        let count = (missed + 1).min(MAX_SWEEPS_AT_ONCE.into()) as u16;
+        let slots = next.slot..next.slot + count;
+
+        // Keep the rest of the interval, or calls that are 19 s apart would halve the pace.
+        let rest = overdue.saturating_sub(Duration::from_secs(missed * SWEEP_INTERVAL.as_secs()));
+        *next =
+            Sweep { due_at: now + SWEEP_INTERVAL.saturating_sub(rest), slot: slots.end % SLOTS };
+        Some(slots.map(|slot| slot % SLOTS))
     }
 }
 
 impl Redis {
-    /// If a sweep is due, runs `script` in the background, with the next ledger as its only key.
+    /// Runs `script` in the background for each ledger that is due, with that ledger as its only
+    /// key.
     pub(crate) fn sweep_if_due<A: ToRedisArgs>(
         &self,
         kind: LedgerKind,
         script: &'static Script,
         arguments: impl FnOnce() -> A,
     ) {
-        let Some(slot) = self.shared.sweeps.take_due_slot(kind) else { return };
+        let Some(slots) = self.shared.sweeps.take_due_slots(kind) else { return };
         let Ok(runtime) = Handle::try_current() else { return };
 
-        let request = Request::script(script, &[kind.ledger_in(slot)], arguments());
+        let arguments = arguments();
+        let sweep = |slot| Request::script(script, &[kind.ledger_in(slot)], &arguments);
+        let requests: Vec<_> = slots.map(sweep).collect();
+
         let redis = self.clone();
-        // A failure harms no caller, and the next round makes up for it.
-        runtime.spawn(async move { _ = redis.topology().call(request, redis.timeouts()).await });
+        runtime.spawn(async move {
+            for request in requests {
+                // A failure harms no caller, and the next round makes up for an outage.
+                let reply = redis.topology().call(request, redis.timeouts()).await;
+                if let Err(RedisError::Failed(_)) = reply {
+                    redis.shared.health.count_refused_sweep();
+                }
+            }
+        });
     }
 }

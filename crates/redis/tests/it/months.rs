@@ -1,5 +1,6 @@
 //! Calendar months on a server that evicts keys, and the ledger that removes them after their end.
 
+use std::collections::HashMap;
 use std::time::Duration;
 
 use redis::cluster_routing::Slot;
@@ -11,7 +12,7 @@ use crate::deployment::{self, LOGIN};
 use crate::eviction::{evict_all, fill_cache, hosted_server};
 use crate::oracle::url_with_clock;
 use crate::server::{Server, wait_until};
-use crate::{patient, plan, try_connect};
+use crate::{eventually, patient, plan, skip, try_connect};
 
 const DAY: Duration = Duration::from_hours(24);
 const MONTH: &str = "fixed 100/month";
@@ -238,6 +239,37 @@ async fn a_server_that_is_full_of_months_recovers_when_they_end() {
         assert!(budget.reserve("ada", 1).await.is_ok(), "{limits}");
         assert_eq!(keys(&server, "*departed*"), [""; 0], "{limits}");
     }
+}
+
+/// Every ledger has an ended month, because a process begins its sweeps in a random slot.
+#[tokio::test]
+async fn a_program_without_months_sweeps_them_and_counts_refusals() {
+    let Some(server) = deployment::server(&[]) else { return };
+    let (redis, _) = connect(&server).await;
+    let daily = limiter(&redis.clone().with_timeout(DAY), "retired", "1000000/day");
+
+    let mut tags = HashMap::new();
+    for tag in (0..200_000).map(|number| number.to_string()) {
+        tags.entry(Slot::for_key(&tag)).or_insert(tag);
+    }
+    let mut fill = redis::pipe();
+    for tag in tags.values() {
+        fill.zadd(format!("limit:{{{tag}}} ledger"), format!("{tag:20}month"), 1);
+    }
+    fill.exec(&mut server.connection()).unwrap();
+    let ledgers = || keys(&server, "*ledger").len();
+
+    // One call makes up for the six sweeps of a minute.
+    assert!(daily.check("ada").await.is_allowed());
+    skip(Duration::from_mins(1)).await;
+    assert!(daily.check("ada").await.is_allowed());
+    eventually("six ledgers are gone", async || ledgers() <= tags.len() - 6).await;
+    assert_eq!(redis.stats().refused_sweeps, 0);
+
+    server.run("ACL SETUSER app -pttl");
+    skip(Duration::from_secs(10)).await;
+    assert!(daily.check("ada").await.is_allowed());
+    eventually("a refusal is counted", async || redis.stats().refused_sweeps > 0).await;
 }
 
 /// With fewer customers than slots, nearly each of them has a ledger of their own.
