@@ -15,7 +15,6 @@ use super::Redis;
 use super::call::Request;
 use super::cluster::{SLOTS, slot, tag_for_slot};
 use super::script::Script;
-use crate::error::RedisError;
 
 /// With this interval, one process goes through all slots in two days.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(10);
@@ -103,7 +102,7 @@ impl Redis {
             for request in requests {
                 // A failure harms no caller, and the next round makes up for an outage.
                 let reply = redis.topology().call(request, redis.timeouts()).await;
-                if let Err(RedisError::Failed(_)) = reply {
+                if reply.is_err_and(|error| error.code().is_some() && !error.is_transient()) {
                     redis.shared.health.count_refused_sweep();
                 }
             }
