@@ -4,6 +4,7 @@
 //! A seed fixes the calls and the schedule of the faults, but not how they interleave. The claim
 //! holds for every interleaving, so a busy machine cannot fail these tests.
 
+mod crashes;
 mod faulty_proxy;
 mod service;
 
@@ -127,7 +128,7 @@ async fn budgets_equal_bills_after_restarts() {
 }
 
 /// The faulty proxy stands before the first primary, which then dies. The replica has all of its
-/// data by then, because what a failover loses is beyond any client.
+/// data by then, so no raise is needed. `crashes` has a failover that loses writes.
 #[tokio::test]
 async fn budgets_equal_bills_after_a_failover_by_sentinel() {
     let Some(mut primary) = deployment::server(&[]) else { return };

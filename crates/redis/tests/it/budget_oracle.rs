@@ -9,6 +9,7 @@ use voussoir_core::{ManualClock, Nanos};
 use voussoir_ratelimit::{CalendarMonth, Key, Plan, RateLimiter, Reservation};
 use voussoir_redis::{Redis, SharedLimiter, SharedReservation, WhenDown};
 
+use crate::leases::until_renewed;
 use crate::oracle::connect_with_clock;
 use crate::server::Server;
 
@@ -116,7 +117,8 @@ impl Budget {
         self.clock.advance(time);
     }
 
-    async fn raise(&self, used: u32) {
+    async fn raise(&self, server: &Server, used: u32) {
+        until_renewed(server, &self.clock).await;
         let as_of = UNIX_EPOCH + self.clock.now().as_duration();
         self.local.raise_used(&self.key(), used, as_of).unwrap();
         self.shared.raise_used(&self.key(), used, as_of).await.unwrap();
@@ -137,7 +139,7 @@ impl Budget {
 }
 
 /// Plays a history. Unless it `leaves_the_bill`, only billed calls change the count.
-async fn play(budget: &mut Budget, seed: u64, leaves_the_bill: bool) {
+async fn play(server: &Server, budget: &mut Budget, seed: u64, leaves_the_bill: bool) {
     let mut random = Random::seeded(seed);
     let mut below = |end: u32| random.next_u64() as u32 % end;
 
@@ -153,11 +155,11 @@ async fn play(budget: &mut Budget, seed: u64, leaves_the_bill: bool) {
             3..=5 if calls > 0 => budget.end(below(calls) as usize, (kind < 5).then_some(n)).await,
             6 => {
                 let lagging_bill = budget.bills.iter().nth_back(n as usize % 4);
-                budget.raise(*lagging_bill.unwrap_or(&0)).await;
+                budget.raise(server, *lagging_bill.unwrap_or(&0)).await;
             }
             7 => budget.change_to(CalendarMonth::new(500 + 20 * n).starting_on(budget.month.day())),
             8 => budget.remove().await,
-            9 => budget.raise(15 * n).await,
+            9 => budget.raise(server, 15 * n).await,
             10 => {
                 budget.local.refund(&budget.key(), n);
                 budget.shared.refund(&budget.key(), n).await.unwrap();
@@ -191,6 +193,6 @@ async fn a_budget_is_the_same_in_memory_in_redis_and_on_the_bill() {
 
     for seed in 0..size(12, 300) {
         clock.set(FEBRUARY_2);
-        play(&mut Budget::new(&redis, &clock, seed), seed, seed % 3 > 0).await;
+        play(&server, &mut Budget::new(&redis, &clock, seed), seed, seed % 3 > 0).await;
     }
 }
