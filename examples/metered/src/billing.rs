@@ -31,7 +31,7 @@ const LAST_31_DAYS: &str = "
     WHERE day > DATE '1970-01-01' + $1 - 31 GROUP BY customer";
 
 /// A customer, some days, and the tokens of each.
-type Bill = (String, Vec<i32>, Vec<i64>);
+pub(crate) type Bill = (String, Vec<i32>, Vec<i64>);
 
 #[derive(Clone)]
 pub(crate) struct Billing(PgPool);

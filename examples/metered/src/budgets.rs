@@ -5,10 +5,11 @@ use std::sync::RwLock;
 use std::time::{Duration, SystemTime};
 use std::{env, error::Error, fs};
 
+use futures_util::{StreamExt, stream};
 use voussoir::ratelimit::{CalendarMonth, Denied, Key, Limit};
-use voussoir::redis::{Redis, SharedLimiter, SharedReservation, WhenDown};
+use voussoir::redis::{Redis, RedisError, SharedLimiter, SharedReservation, WhenDown};
 
-use crate::billing::{Billing, day};
+use crate::billing::{Bill, Billing, day};
 
 #[derive(Clone, Copy, serde::Deserialize)]
 #[serde(default, deny_unknown_fields)]
@@ -71,16 +72,21 @@ impl Budgets {
         let as_of = SystemTime::now();
         let bills = billing.last_31_days(day(as_of)).await?;
 
-        for (customer, days, tokens) in bills {
-            let budget = self.terms(&customer).budget;
-            let first_day = day(budget.start_of(as_of));
-            let this_month = days.into_iter().zip(tokens).filter(|(day, _)| *day >= first_day);
-            let used: i64 = this_month.map(|(_, tokens)| tokens).sum();
+        // One customer's error must not keep the others from being restored.
+        let raises = stream::iter(bills).map(|bill| self.raise(bill, as_of));
+        let results: Vec<_> = raises.buffer_unordered(32).collect().await;
+        Ok(results.into_iter().collect::<Result<(), _>>()?)
+    }
 
-            let used = u32::try_from(used.max(0)).unwrap_or(u32::MAX);
-            self.customers.raise_used(&Key::new(&customer).with_limit(budget), used, as_of).await?;
-        }
-        Ok(())
+    async fn raise(&self, bill: Bill, as_of: SystemTime) -> Result<(), RedisError> {
+        let (customer, days, tokens) = bill;
+        let budget = self.terms(&customer).budget;
+        let first_day = day(budget.start_of(as_of));
+        let this_month = days.into_iter().zip(tokens).filter(|(day, _)| *day >= first_day);
+        let used: i64 = this_month.map(|(_, tokens)| tokens).sum();
+
+        let used = u32::try_from(used.max(0)).unwrap_or(u32::MAX);
+        self.customers.raise_used(&Key::new(&customer).with_limit(budget), used, as_of).await
     }
 
     fn terms(&self, customer: &str) -> Terms {

@@ -1,6 +1,8 @@
 //! Runs the program's processes, and the Redis and the providers that they share.
 
 use std::fs::{self, File};
+use std::io::{Read, Write};
+use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
@@ -69,6 +71,16 @@ impl Service {
         self.redis.kill();
         fs::remove_dir_all(self.directory.path().join("appendonlydir")).unwrap();
         self.restart_redis().await;
+    }
+
+    /// Runs a Lua script that has no double quotes, and that returns nothing.
+    pub(crate) fn run_script(&self, script: &str) {
+        let mut socket = UnixStream::connect(self.directory.path().join("socket")).unwrap();
+        socket.write_all(format!("EVAL \"{script}\" 0\r\n").as_bytes()).unwrap();
+
+        let mut reply = [0; 3];
+        socket.read_exact(&mut reply).unwrap();
+        assert_eq!(&reply, b"$-1");
     }
 
     /// Writes the file of the customers' terms. Only nodes that start after it exists read it.

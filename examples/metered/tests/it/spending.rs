@@ -126,6 +126,27 @@ async fn budgets_are_restored_after_redis_has_lost_its_data() {
 }
 
 #[tokio::test]
+async fn the_restore_goes_on_after_an_error() {
+    let Some((service, database)) = start().await else { return };
+    let insert = "SET TIME ZONE 'UTC';
+                  INSERT INTO usage SELECT number, current_date, number
+                  FROM generate_series(1, 100) number";
+    connect(&database).await.execute(insert).await.unwrap();
+
+    // Another program has overwritten the counts of all but the last ten customers.
+    service.run_script(
+        "for n = 1, 90 do \
+         redis.call('SADD', 'limit:{' .. redis.sha1hex(n) .. '}:budget:custom', 0) end",
+    );
+
+    let node = service.start_node(&database).await;
+    assert!(node.log().contains("WRONGTYPE"));
+    for number in 91..=100 {
+        assert_eq!(service.used(&number.to_string(), MONTH).await, number);
+    }
+}
+
+#[tokio::test]
 async fn a_top_up_adds_only_its_own_tokens() {
     let Some((service, database)) = start().await else { return };
     service.set_terms("{}");
