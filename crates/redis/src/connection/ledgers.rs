@@ -73,7 +73,8 @@ impl Sweeps {
         let count = (missed + 1).min(MAX_SWEEPS_AT_ONCE.into()) as u16;
         let slots = next.slot..next.slot + count;
 
-        // Keep the rest of the interval, or calls that are 19 s apart would halve the pace.
+        // Keep the rest of the interval, or calls that are 19 s apart would make a round take twice
+        // as long.
         let rest = overdue.saturating_sub(Duration::from_secs(missed * SWEEP_INTERVAL.as_secs()));
         *next =
             Sweep { due_at: now + SWEEP_INTERVAL.saturating_sub(rest), slot: slots.end % SLOTS };
