@@ -77,6 +77,8 @@ const GOALS: &[(&str, &str, Bar)] = &[
     ("cache", "misses of W-TinyLFU on recorded traces", Figure(54.0)),
     ("cache", "misses on traces of services",   Figure(34.0)),
 
+    ("trie", "prefixes of long strings, mean",  Times(3.0)),
+
     ("features", "live search box, * rows changed", Times(1.6)),
     ("features", "live search box, change, 10 times *", Times(3.0)),
     ("features", "live search box, change, *",  Figure(150_000.0)),

@@ -44,6 +44,7 @@ fn cases(inputs: &Inputs) -> Vec<Case> {
         cases.push(nanos(name, ours.mean(), Vec::new()));
     }
 
+    cases.push(long_strings(inputs));
     cases.extend(index(&strings));
     cases.push(changes(&strings));
     cases.extend([1, 2].into_iter().flat_map(|errors| typos(&strings, errors)));
@@ -206,6 +207,30 @@ pub(super) fn ten_completions(inputs: &Inputs) -> Case {
     };
     Computed::pair("ten completions with texts", Unit::NanosPerOperation, "weighted_trie", measure)
         .into()
+}
+
+/// Measures repeated prefixes of 1 to 8 characters among strings of about 70 bytes, such as titles.
+/// Those take longer to decode than single words, and fewer of them fit into an index's cache.
+fn long_strings(inputs: &Inputs) -> Case {
+    let count = inputs.large;
+    let rounds = if inputs.quick { 1 } else { 21 };
+    let measure = move || {
+        let words = data::made_up(count);
+        let mut random = SplitMix::new(2);
+        let mut draw = || &words[random.below(words.len() as u64) as usize];
+        let title = |_| ([(); 8].map(|()| draw().0.as_str()).join(" "), draw().1);
+        let titles: Vec<_> = (0..count).map(title).collect();
+        let of_length = |length| data::prefixes(&titles, length, PREFIXES);
+        let prefixes: Vec<_> = (1..=LONGEST).flat_map(of_length).collect();
+
+        let index = index_of(&titles);
+        let weighted = weighted_of(&titles);
+        let ours = || prefixes.iter().for_each(|it| drop(black_box(texts(index.complete(it)))));
+        let peer = || prefixes.iter().for_each(|it| drop(black_box(weighted.search(it))));
+        in_turns(rounds, [&ours, &peer]).map(|time| time / prefixes.len() as f64)
+    };
+    let name = "prefixes of long strings, mean";
+    Computed::pair(name, Unit::NanosPerOperation, "weighted_trie", measure).into()
 }
 
 fn prefixes(strings: &Arc<Strings>, length: usize) -> [Case; 2] {

@@ -23,8 +23,8 @@ fn an_index_reports_about_as_much_memory_as_it_allocates() {
 
 #[test]
 fn cached_completions_are_reported_and_add_at_most_a_fifth() {
-    // A common beginning makes a small index whose strings are as long as the cache accepts.
-    for beginning in [String::new(), "x".repeat(45)] {
+    // A common beginning makes a small index with long strings. The longest fill the cache early.
+    for beginning in [0, 45, 100, 600].map(|len| "x".repeat(len)) {
         let strings = many(50_000).into_iter();
         let index = Index::build(strings.map(|(text, weight)| (beginning.clone() + &text, weight)));
         let index = index.unwrap();
@@ -40,6 +40,19 @@ fn cached_completions_are_reported_and_add_at_most_a_fifth() {
         assert_eq!(Ok(added), counted.bytes_current.try_into());
         assert!((1..=before / 5).contains(&added), "{added} on top of {before}");
     }
+}
+
+#[test]
+fn long_completions_are_cached_too() {
+    let strings = many(5_000).into_iter().map(|(text, weight)| (text + &"-".repeat(300), weight));
+    let index = Index::build(strings).unwrap();
+    let before = index.memory_bytes();
+    let allocations = || measure(|| drop(index.complete("a").next().unwrap().key())).count_total;
+
+    // Decoding such a string has to grow its buffer, whereas a cached one is only copied.
+    (0..200).for_each(|_| _ = allocations());
+    assert_eq!(allocations(), 1);
+    assert!(index.memory_bytes() > before + 10 * 300);
 }
 
 #[test]

@@ -12,12 +12,13 @@ type Row = (Reverse<u64>, String, String, u64);
 const PREFIXES: [&str; 9] = ["", "1", "1e", "a", "b", "c", "d", "e", "e4"];
 
 /// Returns strings with many equal weights, best first. Some of them differ from their keys. Those
-/// with `b` are too long for the cache together, and those with `c` on their own.
+/// with `b` are long, and those with `c` and `d` so long that not all of them fit into the cache.
 fn rows(fold: Fold) -> Vec<Row> {
     let row = |(number, (text, weight)): (u64, (String, u64))| {
         let text = match text.as_bytes()[0] {
             b'b' => text + &"-".repeat(60),
             b'c' => text + &"-".repeat(260),
+            b'd' if number % 16 == 0 => text + &"É".repeat(240),
             _ if number % 2 == 0 => text.replace('e', "É"),
             _ => text,
         };
