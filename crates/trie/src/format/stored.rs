@@ -7,8 +7,9 @@ use std::string::FromUtf8Error;
 use crate::error::{BuildError, MAX_LEN};
 use crate::fold::{Fold, SEPARATOR};
 
-/// The maximum length of a stored form: a key, a separator, and a displayed form.
-pub(crate) const LONGEST: usize = 2 * MAX_LEN + 1;
+/// No stored form is longer. The longest ones are in a `SearchBox`, and have the key of a name, the
+/// key of its keywords, and the much shorter name.
+pub(crate) const LONGEST: usize = 3 * MAX_LEN;
 
 /// Separates the name in a row of a `SearchBox` from the row's id. No name can imitate this byte,
 /// because it does not occur in UTF-8.

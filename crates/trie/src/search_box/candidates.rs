@@ -13,6 +13,9 @@ use crate::query::best::Best;
 use crate::query::budget::{Budget, LOOKUP};
 use crate::query::postings::MergedPostings;
 
+/// Returns whether the caller wants the string with a rank. `None` wants all strings.
+pub(crate) type IsWanted<'f> = Option<&'f dyn Fn(u32) -> bool>;
+
 /// The strings that may match a query, sorted by a cost of type `C`, and then by weight.
 pub(crate) struct Candidates<'a, C> {
     terms: Terms<'a>,
@@ -43,8 +46,10 @@ impl<'a, C: Copy + Ord> Candidates<'a, C> {
     /// is spent, returns only the strings that were already found.
     ///
     /// `cost_at` returns the cost of the string at a position, or `None` if it does not match.
+    /// That is most of the work, so unwanted strings are skipped before it.
     pub(crate) fn next(
         &mut self,
+        is_wanted: IsWanted<'_>,
         budget: &mut Budget,
         mut cost_at: impl FnMut(&Terms<'a>, u64, &mut Budget) -> Option<C>,
     ) -> Option<(u32, C)> {
@@ -53,6 +58,7 @@ impl<'a, C: Copy + Ord> Candidates<'a, C> {
 
             // A string with several matching words is in several lists. Check it only once.
             if self.last_read.replace(candidate) != Some(candidate)
+                && is_wanted.is_none_or(|is_wanted| is_wanted(self.rank_at(candidate.position)))
                 && let Some(cost) = cost_at(&self.terms, candidate.position, budget)
             {
                 self.found.push(Reverse(Candidate { cost, ..candidate }));
@@ -60,7 +66,11 @@ impl<'a, C: Copy + Ord> Candidates<'a, C> {
         }
 
         let Reverse(Candidate { cost, position }) = self.found.pop()?;
-        Some((self.terms.ranking.get(position as u32) as u32, cost))
+        Some((self.rank_at(position), cost))
+    }
+
+    fn rank_at(&self, position: u64) -> u32 {
+        self.terms.ranking.get(position as u32) as u32
     }
 
     fn is_best_known(&self) -> bool {

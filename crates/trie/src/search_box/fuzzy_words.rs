@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use crate::format::terms::Terms;
 use crate::format::tree::Place;
 use crate::query::budget::Budget;
-use crate::search_box::candidates::Candidates;
+use crate::search_box::candidates::{Candidates, IsWanted};
 use crate::search_box::typed_word::{Run, postings_len, ranking_cost};
 
 /// A search whose strings are sorted by their typos, then by their shortened words, and then by
@@ -42,8 +42,12 @@ impl<'a> FuzzyWords<'a> {
     }
 
     /// Returns the rank and the cost of the next string, which can be a repetition.
-    pub(crate) fn next(&mut self, budget: &mut Budget) -> Option<(u32, u32)> {
-        self.candidates.next(budget, |terms, position, budget| {
+    pub(crate) fn next(
+        &mut self,
+        is_wanted: IsWanted<'_>,
+        budget: &mut Budget,
+    ) -> Option<(u32, u32)> {
+        self.candidates.next(is_wanted, budget, |terms, position, budget| {
             let words = terms.words_of(position);
 
             let mut sum = 0;

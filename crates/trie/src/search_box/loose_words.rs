@@ -13,7 +13,7 @@ use crate::format::strings::Strings;
 use crate::format::terms::Terms;
 use crate::format::tree::Place;
 use crate::query::budget::{Budget, LOOKUP};
-use crate::search_box::candidates::Candidates;
+use crate::search_box::candidates::{Candidates, IsWanted};
 use crate::search_box::readings::Reading;
 use crate::search_box::typed_word::{
     MISSING_SYMBOL, Run, TYPO, postings_len, ranking_cost, typos_in,
@@ -109,8 +109,13 @@ impl<'a> LooseWords<'a> {
     }
 
     /// Returns the rank and the cost of the next string, which can be a repetition.
-    pub(crate) fn next(&mut self, budget: &mut Budget) -> Option<(u32, Cost)> {
-        self.candidates.next(budget, |terms, at, budget| self.matcher.cost(terms, at, budget))
+    pub(crate) fn next(
+        &mut self,
+        is_wanted: IsWanted<'_>,
+        budget: &mut Budget,
+    ) -> Option<(u32, Cost)> {
+        self.candidates
+            .next(is_wanted, budget, |terms, at, budget| self.matcher.cost(terms, at, budget))
     }
 }
 

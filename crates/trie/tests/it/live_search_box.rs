@@ -9,7 +9,7 @@ use std::thread;
 use allocation_counter::measure;
 use fastrand::Rng;
 use test_support::cases;
-use voussoir_trie::{Hit, LiveSearchBox, SearchBox, words};
+use voussoir_trie::{Hit, LiveSearchBox, Reload, SearchBox, SearchName, words};
 
 use crate::search_box::names_in;
 
@@ -18,15 +18,34 @@ const WORDS: &str = "the a of and & salt Salt pepper mill peppermill new York ne
     c++ C# .net usb-c wi-fi wifi 128 GB 128gb mac book MacBook Beatles battles Zoë zoe thing tang \
     kettle kettles settle wireless keyboard keyboards AT&T Straße 東京 한국";
 
-/// A live search box, and the names and the weight that each of its rows should have.
+/// The names and the weight of each row, by id.
+type Rows = BTreeMap<u64, (Vec<SearchName>, u64)>;
+
+fn build(rows: &Rows, is_shown: impl Fn(u64) -> bool) -> SearchBox {
+    let shown = rows.iter().filter(|(id, _)| is_shown(**id));
+    let names =
+        shown.flat_map(|(&id, (names, weight))| names.iter().map(move |name| (id, name, *weight)));
+    SearchBox::build(names).unwrap()
+}
+
+/// A live search box, and the rows that it should have.
 struct Table {
     live: LiveSearchBox,
-    rows: BTreeMap<u64, (Vec<String>, u64)>,
+    rows: Rows,
+    /// The running reloads, oldest first.
+    reloads: Vec<Reloading>,
+}
+
+struct Reloading {
+    reload: Reload,
+    loaded: SearchBox,
+    /// The loaded rows with the changes since the reload started.
+    rows: Rows,
 }
 
 impl Table {
-    fn new(rows: BTreeMap<u64, (Vec<String>, u64)>) -> Self {
-        let mut table = Self { live: LiveSearchBox::default(), rows };
+    fn new(rows: Rows) -> Self {
+        let mut table = Self { live: LiveSearchBox::default(), rows, reloads: Vec::new() };
         if !table.rows.is_empty() {
             table.live = table.fresh().into();
         }
@@ -34,24 +53,47 @@ impl Table {
     }
 
     fn fresh(&self) -> SearchBox {
-        let rows = self
-            .rows
-            .iter()
-            .flat_map(|(&id, (names, weight))| names.iter().map(move |name| (id, name, *weight)));
-        SearchBox::build(rows).unwrap()
+        build(&self.rows, |_| true)
     }
 
-    fn change(&mut self, id: u64, names: Vec<String>, weight: u64, random: &mut Rng) {
+    fn change(&mut self, id: u64, names: &[SearchName], weight: u64, random: &mut Rng) {
+        let exists = self.rows.contains_key(&id);
+        let reloaded = self.reloads.iter_mut().map(|reloading| &mut reloading.rows);
+        let all_rows = reloaded.chain([&mut self.rows]);
+
         match random.u8(..4) {
-            0 => assert_eq!(self.live.remove(id), Ok(self.rows.remove(&id).is_some())),
+            0 => {
+                assert_eq!(self.live.remove(id), Ok(exists));
+                all_rows.for_each(|rows| drop(rows.remove(&id)));
+            }
             1 => {
-                let exists = self.rows.get_mut(&id).map(|row| row.1 = weight).is_some();
                 assert_eq!(self.live.set_weight(id, weight), Ok(exists));
+                all_rows.filter_map(|rows| rows.get_mut(&id)).for_each(|row| row.1 = weight);
             }
             _ => {
-                self.live.upsert(id, &names, weight).unwrap();
-                self.rows.insert(id, (names, weight));
+                self.live.upsert(id, names, weight).unwrap();
+                all_rows.for_each(|rows| drop(rows.insert(id, (names.to_vec(), weight))));
             }
+        }
+    }
+
+    fn start_reload(&mut self, rows: Rows) {
+        let reload = self.live.start_reload();
+        self.reloads.push(Reloading { reload, loaded: build(&rows, |_| true), rows });
+    }
+
+    /// Cancels or finishes one of the running reloads, if there are any.
+    fn end_reload(&mut self, random: &mut Rng) {
+        let Some(at) = random.choice(0..self.reloads.len()) else { return };
+        let Reloading { reload, loaded, rows } = self.reloads.remove(at);
+        if random.u8(..4) == 0 {
+            return;
+        }
+
+        reload.finish(loaded).unwrap();
+        self.rows = rows;
+        for outdated in self.reloads.drain(..at) {
+            outdated.reload.finish(outdated.loaded).unwrap();
         }
     }
 }
@@ -66,6 +108,10 @@ struct Found {
 }
 
 fn found(search_box: &SearchBox, query: &str) -> Vec<Found> {
+    list(search_box.suggest(query))
+}
+
+fn list<'a>(hits: impl Iterator<Item = Hit<'a>>) -> Vec<Found> {
     let found = |(place, hit): (usize, Hit<'_>)| Found {
         id: hit.payload(),
         name: hit.display(),
@@ -74,17 +120,17 @@ fn found(search_box: &SearchBox, query: &str) -> Vec<Found> {
         // Highlighting all hits would take most of the time.
         spans: if place < 3 { hit.spans() } else { Vec::new() },
     };
-    search_box.suggest(query).enumerate().map(found).collect()
+    hits.enumerate().map(found).collect()
 }
 
 fn ids(search_box: &SearchBox, query: &str) -> Vec<u64> {
     search_box.suggest(query).map(|hit| hit.payload()).collect()
 }
 
-/// Asserts that both search boxes answer alike, except for the order of partial matches.
-fn assert_same_answers(changed: &SearchBox, fresh: &SearchBox, query: &str) {
+/// Asserts that `fresh` has the same hits for `query`, except for the order of partial matches.
+fn assert_same_answers<'a>(hits: impl Iterator<Item = Hit<'a>>, fresh: &SearchBox, query: &str) {
     let seed = test_support::seed();
-    let actual = found(changed, query);
+    let actual = list(hits);
     let expected = found(fresh, query);
 
     // There are partial matches only for several words, and only if no row has them all with at
@@ -121,9 +167,23 @@ fn random_name(random: &mut Rng) -> String {
     (0..count).map(|_| words[random.usize(..words.len())]).collect::<Vec<_>>().join(" ")
 }
 
-fn random_names(random: &mut Rng) -> Vec<String> {
+fn random_names(random: &mut Rng) -> Vec<SearchName> {
     let count = if random.u8(..5) == 0 { random.usize(2..5) } else { 1 };
-    (0..count).map(|_| random_name(random)).collect()
+    let name = |_| {
+        let keywords = if random.u8(..3) == 0 { random_name(random) } else { String::new() };
+        SearchName::with_keywords(random_name(random), keywords)
+    };
+    (0..count).map(name).collect()
+}
+
+/// Returns `rows` after another process has added, replaced, and removed a few.
+fn changed_elsewhere(rows: &Rows, ids: u64, random: &mut Rng) -> Rows {
+    let mut rows = rows.clone();
+    for _ in 0..random.u8(..10) {
+        rows.insert(random.u64(..ids), (random_names(random), random.u64(..9)));
+        rows.remove(&random.u64(..ids));
+    }
+    rows
 }
 
 #[test]
@@ -142,9 +202,12 @@ fn a_changed_search_box_answers_like_a_new_one() {
             let earlier_rows = found(&earlier, "");
             for _ in 0..random.usize(1..50) {
                 let names = random_names(&mut random);
-                table.change(random.u64(..ids), names, random.u64(..weights), &mut random);
-                if random.u8(..100) == 0 {
-                    table.live.compact().unwrap();
+                table.change(random.u64(..ids), &names, random.u64(..weights), &mut random);
+                match random.u8(..100) {
+                    0 => table.live.compact().unwrap(),
+                    1..4 => table.start_reload(changed_elsewhere(&table.rows, ids, &mut random)),
+                    4..8 => table.end_reload(&mut random),
+                    _ => {}
                 }
             }
             assert_eq!(found(&earlier, ""), earlier_rows);
@@ -152,10 +215,17 @@ fn a_changed_search_box_answers_like_a_new_one() {
             let changed = table.live.reader();
             let fresh = table.fresh();
             assert_eq!(format!("{changed:?}"), format!("{fresh:?}"));
+            let one_in = random.u64(2..5);
+            let hides_most = random.bool();
+            let is_shown = |id: u64| id.is_multiple_of(one_in) == hides_most;
+            let only_shown = build(&table.rows, is_shown);
+
             for _ in 0..30 {
                 let known = random.choice(&earlier_rows).filter(|_| random.bool());
                 let name = known.map_or_else(|| random_name(&mut random), |hit| hit.name.clone());
-                assert_same_answers(&changed, &fresh, &mistype(&name, &mut random));
+                let query = mistype(&name, &mut random);
+                assert_same_answers(changed.suggest(&query), &fresh, &query);
+                assert_same_answers(changed.suggest_if(&query, is_shown), &only_shown, &query);
             }
         }
     }
@@ -165,7 +235,7 @@ fn a_changed_search_box_answers_like_a_new_one() {
 fn regions_that_are_renamed_to_languages_are_found_alike() {
     let Some((regions, languages)) = names_in("3166-2").zip(names_in("639-3")) else { return };
     let mut random = Rng::with_seed(test_support::seed());
-    let rows = (0..).zip(&regions).map(|(id, name)| (id, (vec![name.clone()], id % 50)));
+    let rows = (0..).zip(&regions).map(|(id, name)| (id, (vec![name.into()], id % 50)));
     let mut table = Table::new(rows.collect());
 
     for _ in 0..cases(3, 30) {
@@ -173,13 +243,14 @@ fn regions_that_are_renamed_to_languages_are_found_alike() {
         for _ in 0..200 {
             let id = random.usize(..regions.len() + 500);
             let name = random.choice(&languages).unwrap();
-            table.change(id as u64, vec![name.clone()], random.u64(..50), &mut random);
+            table.change(id as u64, &[name.into()], random.u64(..50), &mut random);
             names.extend(regions.get(id).into_iter().chain([name]));
         }
 
         let fresh = table.fresh();
         for name in names {
-            assert_same_answers(&table.live.reader(), &fresh, &mistype(name, &mut random));
+            let query = mistype(name, &mut random);
+            assert_same_answers(table.live.reader().suggest(&query), &fresh, &query);
         }
     }
 }
@@ -191,21 +262,23 @@ fn among_many(names: &[&str]) -> LiveSearchBox {
 }
 
 #[test]
-fn a_removed_row_does_not_affect_the_other_hits() {
+fn a_removed_or_hidden_row_does_not_affect_the_other_hits() {
+    let assert_without_the_first = |names: &[&str], query: &str, expected: &[u64]| {
+        let live = among_many(names);
+        let shown: Vec<_> =
+            live.reader().suggest_if(query, |id| id != 0).map(|hit| hit.payload()).collect();
+        assert_eq!(shown, expected, "{query}");
+
+        live.remove(0).unwrap();
+        assert_eq!(ids(&live.reader(), query), expected, "{query}");
+    };
+
     // A close hit turns partial matches off.
-    let live = among_many(&["oak table", "table"]);
-    live.remove(0).unwrap();
-    assert_eq!(ids(&live.reader(), "oak table"), [1]);
-
+    assert_without_the_first(&["oak table", "table"], "oak table", &[1]);
     // A word that no row has may be omitted, or misspelled.
-    let live = among_many(&["chairs", "chair", "red", "oak"]);
-    live.remove(0).unwrap();
-    assert_eq!(ids(&live.reader(), "big chairs"), [1]);
-
+    assert_without_the_first(&["chairs", "chair", "red", "oak"], "big chairs", &[1]);
     // A symbol that no row has is ignored.
-    let live = among_many(&["x c++", "x c net", "x c .net"]);
-    live.remove(0).unwrap();
-    assert_eq!(ids(&live.reader(), "c++ .net"), [2, 1]);
+    assert_without_the_first(&["x c++", "x c net", "x c .net"], "c++ .net", &[2, 1]);
 }
 
 #[test]
@@ -228,7 +301,7 @@ fn odd_names_and_extreme_numbers_are_taken_as_by_build() {
     let mut table = Table::new((1..1_000).map(|id| (id, (vec!["lamp".into()], 1))).collect());
     for id in [0, u64::MAX] {
         table.live.upsert(id, names, id).unwrap();
-        table.rows.insert(id, (names.map(String::from).into(), id));
+        table.rows.insert(id, (names.map(SearchName::from).into(), id));
     }
 
     let fresh = table.fresh();
