@@ -10,6 +10,11 @@ fn ids_and_weights(search_box: &SearchBox, query: &str) -> Vec<(u64, u64)> {
     search_box.suggest(query).map(|hit| (hit.payload(), hit.weight())).collect()
 }
 
+fn highlighted(search_box: &SearchBox, query: &str) -> String {
+    let hit = search_box.suggest(query).next().unwrap();
+    hit.spans().into_iter().map(|span| hit.display()[span].to_owned()).collect()
+}
+
 #[test]
 fn a_query_can_mix_the_name_with_keywords() {
     let sofa = one_row("Oslo sofa", "Nordvik couch, settee");
@@ -66,15 +71,20 @@ fn no_hit_shows_a_keyword() {
 #[test]
 fn a_keyword_highlights_no_similar_word_of_the_name() {
     let chain = one_row("Black chain", "chair");
-    let highlighted = |query| {
-        let hit = chain.suggest(query).next().unwrap();
-        hit.spans().into_iter().map(|span| hit.display()[span].to_owned()).collect::<String>()
-    };
 
-    assert_eq!(highlighted("chair"), "");
-    assert_eq!(highlighted("chair blakc"), "Black");
-    assert_eq!(highlighted("chair black unknown"), "Black");
-    assert_eq!(highlighted("chainchair"), "chain");
+    assert_eq!(highlighted(&chain, "chair"), "");
+    assert_eq!(highlighted(&chain, "chair blakc"), "Black");
+    assert_eq!(highlighted(&chain, "chair black unknown"), "Black");
+    assert_eq!(highlighted(&chain, "chainchair"), "chain");
+}
+
+#[test]
+fn a_keyword_takes_no_highlight_from_the_name() {
+    let chairs = one_row("Oak & ash chairs", "chair and seat");
+
+    assert_eq!(highlighted(&chairs, "chair oak"), "Oakchair");
+    assert_eq!(highlighted(&chairs, "chair oak unknown"), "Oakchair");
+    assert_eq!(highlighted(&chairs, "ash and seat"), "&ash");
 }
 
 #[test]
