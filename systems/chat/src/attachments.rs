@@ -12,6 +12,7 @@ use axum::body::Bytes;
 use axum::response::Response;
 use common::db::{Db, DbError, Tx};
 use common::jobs::{self, Job, JobError, Jobs, NewJob, QueueOptions};
+use common::media::Stored;
 use common::objects::{Layout, Objects};
 use common::quota::{Quota, QuotaError};
 use common::{Error, time};
@@ -77,6 +78,7 @@ impl Attachments {
         Ok(attachments)
     }
 
+    /// Stores an upload, whose `content` has already lost its metadata.
     pub(crate) async fn add(
         &self,
         upload: Upload<'_>,
@@ -110,12 +112,16 @@ impl Attachments {
     pub(crate) async fn respond(
         &self,
         conversation: &ConversationId,
-        id: &AttachmentId,
+        id: AttachmentId,
+        reader: &UserName,
         request: &HeaderMap,
     ) -> Result<Response> {
-        let media_type = attachments::media_type(&self.db, conversation, id).await?;
-        let media_type = media_type.ok_or_else(unknown_attachment)?;
-        Ok(self.objects.respond(&object(id), &media_type, request).await?)
+        let found = attachments::find(&self.db, conversation, &id).await?;
+        let (owner, media_type, cleaning) = found.ok_or_else(unknown_attachment)?;
+
+        let file = Stored { object: object(&id), media_type, cleaning, is_own: owner == *reader };
+        let record = move |cleaning| attachments::set_cleaning(&id, cleaning);
+        file.respond(&self.objects, &self.db, request, record).await
     }
 
     /// Deletes an attachment of this owner. The messages that refer to it stay.

@@ -22,7 +22,11 @@ use common::db::{DbError, Schema};
 
 pub(crate) const SCHEMA: Schema = Schema::new(
     "chat",
-    &[include_str!("../migrations/1.sql"), include_str!("../migrations/2.sql")],
+    &[
+        include_str!("../migrations/1.sql"),
+        include_str!("../migrations/2.sql"),
+        include_str!("../migrations/3.sql"),
+    ],
 );
 
 /// The number of items per page in the paginated lists of conversations, departures, and

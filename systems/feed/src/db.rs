@@ -20,7 +20,11 @@ use crate::ids::Window;
 
 pub(crate) const SCHEMA: Schema = Schema::new(
     "feed",
-    &[include_str!("../migrations/1.sql"), include_str!("../migrations/2.sql")],
+    &[
+        include_str!("../migrations/1.sql"),
+        include_str!("../migrations/2.sql"),
+        include_str!("../migrations/3.sql"),
+    ],
 );
 
 type Result<T> = std::result::Result<T, DbError>;

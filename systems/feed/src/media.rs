@@ -4,17 +4,20 @@
 //! object is deleted. A crash therefore leaves no orphaned objects.
 
 use axum::body::Bytes;
+use axum::response::Response;
 use common::accounts::random_token;
 use common::db::{DbError, Tx};
+use common::media::Stored;
 use common::objects::{Layout, is_hex};
 use common::quota::Quota;
 use common::{Db, Error, Objects, problem};
 use futures_util::{Stream, StreamExt, stream};
+use http::HeaderMap;
 use serde::{Deserialize, Serialize};
 use voussoir::breaker::{Bulkhead, BulkheadPermit};
 
 use crate::db;
-use crate::error::Result;
+use crate::error::{FeedError, Result};
 use crate::ids::IdQueue;
 use crate::options::Options;
 use crate::user::UserId;
@@ -40,7 +43,7 @@ pub(crate) struct MediaStore {
     db: Db,
     ids: IdQueue,
     quota: Quota,
-    /// Limits concurrent uploads, each of which holds a whole picture, or 5 MiB of a video.
+    /// Limits concurrent uploads, each of which holds a whole file in memory.
     uploads: Bulkhead,
 }
 
@@ -63,7 +66,7 @@ impl MediaStore {
         permit.map_err(|error| problem::busy("uploads", error).into())
     }
 
-    /// Stores a file. The file stays hidden until the caller completes its database row with
+    /// Stores a cleaned file, which stays hidden until the caller completes its database row with
     /// [`db::media::save`].
     pub(crate) async fn store(
         &self,
@@ -101,6 +104,16 @@ impl MediaStore {
         db::media::set_size(&mut tx, id, size).await?;
         self.quota.charge(&mut tx, &owner.to_string(), size).await?;
         Ok(tx.commit().await?)
+    }
+
+    /// Answers a request for a file, or for a range of it.
+    pub(crate) async fn respond(&self, name: String, request: &HeaderMap) -> Result<Response> {
+        let found = db::media::named(&self.db, &name).await?;
+        let (media_type, cleaning) = found.ok_or(FeedError::NotFound("file"))?;
+
+        let file = Stored { object: name.clone(), media_type, cleaning, is_own: false };
+        let record = move |cleaning| db::media::set_cleaning(&name, cleaning);
+        Ok(file.respond(&self.objects, &self.db, request, record).await?)
     }
 
     /// Discards an upload whose request has failed. The owner never learns the upload's id, and so

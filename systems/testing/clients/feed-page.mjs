@@ -313,8 +313,8 @@ await checkLateFollowKeepsOtherProfile();
 const attack =
   `"><img src=x onerror=alert(1)><script>alert(1)</script> ` +
   `http://a/"onfocus="alert(1)"autofocus="`;
-const video = Buffer.from(`\0\0\0\0ftyp${attack}`);
-const file = { name: "a.html", mimeType: "text/html", buffer: video };
+const gif = Buffer.from(`GIF89a1111111,1111111111${attack}`);
+const file = { name: "a.html", mimeType: "text/html", buffer: gif };
 const upload = await (
   await page.request.post(`${url}/api/v1/media`, { multipart: { file, description: attack } })
 ).json();

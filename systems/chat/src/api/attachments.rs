@@ -4,8 +4,8 @@ use axum::Json;
 use axum::body::{Body, HttpBody};
 use axum::extract::{Path, Query};
 use axum::response::IntoResponse;
+use common::media::without_metadata;
 use common::objects::safe_headers;
-use common::pictures;
 use common::problem::{busy, invalid, within_limit};
 use futures_util::TryStreamExt;
 use http::header::{CACHE_CONTROL, CONTENT_DISPOSITION, CONTENT_TYPE};
@@ -37,7 +37,7 @@ pub(super) async fn upload(
 
     let announced = body.size_hint().lower().min(MAX_BODY);
     let content = body.into_data_stream().map_err(|_| invalid("body", "a complete upload"));
-    let content = pictures::without_metadata(&media_type, content);
+    let content = without_metadata(&media_type, content);
     let upload = Upload { owner: &user, conversation, media_type: media_type.clone(), announced };
     let id = app.attachments.add(upload, content).await?;
 
@@ -53,7 +53,8 @@ pub(super) async fn download(
     let conversation = parse(id)?;
     app.memberships.check(&conversation, &user).await?;
 
-    let response = app.attachments.respond(&conversation, &parse(attachment)?, &headers).await?;
+    let response =
+        app.attachments.respond(&conversation, parse(attachment)?, &user, &headers).await?;
     // Forbid shared caching, or a proxy could serve the attachment to users who are not members.
     Ok(([(CACHE_CONTROL, "private, no-cache")], response))
 }

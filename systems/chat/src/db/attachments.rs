@@ -1,7 +1,8 @@
 //! The conversation, the owner, and the media type of each attachment. The content itself is in the
 //! object store.
 
-use common::db::{self, Db, Tx, sql};
+use common::db::{self, Db, Sql, Tx, sql};
+use common::media::Cleaning;
 use serde::Serialize;
 
 use super::{PAGE, Result};
@@ -32,8 +33,8 @@ db::from_row!(Freed { owner, size });
 pub(crate) async fn insert(tx: &mut Tx, owner: &UserName, attachment: &Attachment) -> Result<()> {
     let Attachment { id, conversation, media_type, size, at } = attachment;
     let insert = sql!(
-        "insert into attachments(id, conversation, type, owner, size, at, is_sent)
-         values (:id, :conversation, :media_type, :owner, :size, :at, 0)",
+        "insert into attachments(id, conversation, type, owner, size, at, is_sent, cleaning)
+         values (:id, :conversation, :media_type, :owner, :size, :at, 0, 'done')",
         id,
         conversation,
         media_type,
@@ -60,18 +61,24 @@ pub(crate) async fn list(
     .await
 }
 
-/// Returns the type of an attachment if it belongs to this conversation.
-pub(crate) async fn media_type(
+/// Returns the owner, the type, and the state of an attachment if it belongs to this conversation.
+pub(crate) async fn find(
     db: &Db,
     conversation: &ConversationId,
     id: &AttachmentId,
-) -> Result<Option<String>> {
+) -> Result<Option<(UserName, String, Cleaning)>> {
     db.optional(sql!(
-        "select type from attachments where id = :id and conversation = :conversation",
+        "select owner, type, cleaning from attachments
+         where id = :id and conversation = :conversation",
         id,
         conversation
     ))
     .await
+}
+
+/// Returns the statement that records whether an attachment is cleaned.
+pub(crate) fn set_cleaning(id: &AttachmentId, cleaning: Cleaning) -> Sql {
+    sql!("update attachments set cleaning = :cleaning where id = :id", cleaning, id)
 }
 
 /// Marks an attachment as sent, which keeps it from expiring, and returns its media type. Returns

@@ -194,7 +194,7 @@ async fn slow_uploads_of_one_user_leave_room_for_others() {
         running.push(stream);
     }
 
-    assert_eq!(status(ada.upload(&node, &id, "video/mp4", b"picture")).await, 201);
+    assert_eq!(status(ada.upload(&node, &id, "audio/mpeg", b"picture")).await, 201);
 }
 
 #[tokio::test]

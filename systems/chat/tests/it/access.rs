@@ -10,7 +10,7 @@ use crate::support::{User, group, http, new_group, start, users};
 async fn only_members_can_access_a_conversation() {
     let node = start(&Data::new(), &[]);
     let (id, [ada, removed]) = new_group(&node).await;
-    let upload = ok(ada.upload(&node, &id, "video/mp4", b"secret")).await;
+    let upload = ok(ada.upload(&node, &id, "audio/mpeg", b"secret")).await;
     let upload = upload["id"].as_str().unwrap();
     assert_eq!(
         status(ada.request(&node, &format!("DELETE /conversations/{id}/members/p1"))).await,

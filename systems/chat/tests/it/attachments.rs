@@ -2,7 +2,8 @@
 
 use common::db::sql;
 use serde_json::json;
-use testing::{Data, ok, python, status, until};
+use testing::media::video;
+use testing::{Data, installed, ok, python, status, until};
 
 use crate::socket::Socket;
 use crate::support::{User, database, new_group, start};
@@ -18,8 +19,11 @@ async fn pictures_videos_and_voice_notes_reach_the_members() {
     let mut sender = Socket::of(&node, &ada).await;
     let mut reader = Socket::subscribed(&node, &bob, &id).await;
 
-    for kind in ["image/bmp", "video/mp4", "audio/ogg"] {
-        let upload = ok(ada.upload(&node, &id, kind, b"BM23456789")).await;
+    let video = video(b"frame");
+    for (kind, file) in
+        [("image/bmp", &b"BM23456789"[..]), ("video/webm", &video), ("audio/ogg", b"OggS0")]
+    {
+        let upload = ok(ada.upload(&node, &id, kind, file)).await;
         sender
             .call(
                 "publish",
@@ -35,13 +39,13 @@ async fn pictures_videos_and_voice_notes_reach_the_members() {
         assert_eq!(status(request("HEAD")).await, 200);
         let part = request("GET").send().await.unwrap();
         assert_eq!(part.headers()["content-type"], kind);
-        assert_eq!(part.text().await.unwrap(), "234");
+        assert_eq!(part.bytes().await.unwrap(), file[2..=4]);
     }
 
     for kind in ["text/html", "image/svg+xml"] {
         assert_eq!(status(ada.upload(&node, &id, kind, b"<script>")).await, 422);
     }
-    assert_eq!(status(ada.upload(&node, &id, "video/mp4", &vec![0; (25 << 20) + 1])).await, 413);
+    assert_eq!(status(ada.upload(&node, &id, "audio/mpeg", &vec![0; (25 << 20) + 1])).await, 413);
 }
 
 #[tokio::test]
@@ -49,7 +53,7 @@ async fn concurrent_uploads_cannot_exceed_their_owners_quota() {
     let data = Data::local();
     let node = start(&data, &["--quota", "10kB"]);
     let (id, [ada, bob]) = new_group(&node).await;
-    let upload = |user: &User| status(user.upload(&node, &id, "video/mp4", &[0; 5000]));
+    let upload = |user: &User| status(user.upload(&node, &id, "audio/mpeg", &[0; 5000]));
 
     let mut statuses = futures_util::future::join_all((0..4).map(|_| upload(&ada))).await;
     statuses.sort_unstable();
@@ -64,8 +68,8 @@ async fn a_user_who_has_left_a_group_can_still_delete_an_upload_to_free_quota() 
     let node = start(&data, &["--quota", "8kB"]);
     let (id, [ada, bob]) = new_group(&node).await;
 
-    let upload = ok(ada.upload(&node, &id, "video/mp4", &[0; 5000])).await["id"].take();
-    assert_eq!(status(ada.upload(&node, &id, "video/mp4", &[0; 5000])).await, 507);
+    let upload = ok(ada.upload(&node, &id, "audio/mpeg", &[0; 5000])).await["id"].take();
+    assert_eq!(status(ada.upload(&node, &id, "audio/mpeg", &[0; 5000])).await, 507);
 
     let message = json!({ "data": { "client_id": "1", "attachment": upload } });
     let publish =
@@ -101,7 +105,7 @@ async fn uploads_that_no_message_refers_to_are_deleted_after_a_day() {
     let (id, [ada]) = new_group(&node).await;
     let mut uploads = Vec::new();
     for _ in 0..3 {
-        uploads.push(ok(ada.upload(&node, &id, "video/mp4", &[0; 5000])).await["id"].take());
+        uploads.push(ok(ada.upload(&node, &id, "audio/mpeg", &[0; 5000])).await["id"].take());
     }
     let message = json!({ "data": { "client_id": "1", "attachment": uploads[0] } });
     assert_eq!(Socket::of(&node, &ada).await.call("publish", &id, message).await["offset"], 1);
@@ -123,9 +127,12 @@ async fn uploads_that_no_message_refers_to_are_deleted_after_a_day() {
 }
 
 #[tokio::test]
-async fn photos_lose_their_metadata_and_look_the_same() {
+async fn photos_and_videos_lose_their_metadata_and_look_the_same() {
+    if !installed("ffmpeg") || !installed("exiftool") {
+        return;
+    }
     let node = start(&Data::new(), &[]);
     let (id, [ada]) = new_group(&node).await;
     let url = node.url(&format!("/conversations/{id}/attachments"));
-    python("pictures.py", &["PIL", "pillow_heif", "requests"], &["chat", &url, &ada.token]);
+    python("media.py", &["PIL", "pillow_heif", "requests"], &["chat", &url, &ada.token]);
 }

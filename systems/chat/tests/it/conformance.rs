@@ -167,7 +167,7 @@ fn socket_routes() -> Vec<Route> {
 }
 
 fn upload() -> Request {
-    Request::new("POST /conversations/{id}/attachments").header("content-type", "video/mp4")
+    Request::new("POST /conversations/{id}/attachments").header("content-type", "audio/mpeg")
 }
 
 fn publish(client_id: &str, text: &str) -> Value {

@@ -15,4 +15,5 @@ mod push;
 mod scale;
 mod snapshots;
 mod socket;
+mod stored_attachments;
 mod support;

@@ -26,7 +26,7 @@ async fn blocking_a_user_stops_their_direct_messages_until_they_are_unblocked() 
     assert_eq!(ok(eve.request(&node, "GET /blocks")).await, json!([]));
     assert_eq!(writer.say("p0.p1", "during").await["code"], 103);
     assert_eq!(writer.say("p0.p1", "before").await["offset"], 1);
-    assert_eq!(status(eve.upload(&node, "p0.p1", "video/mp4", b"picture")).await, 403);
+    assert_eq!(status(eve.upload(&node, "p0.p1", "audio/mpeg", b"picture")).await, 403);
 
     assert_eq!(status(bob.request(&node, "DELETE /blocks/p1")).await, 204);
     assert_eq!(writer.say("p0.p1", "after").await["offset"], 2);

@@ -7,7 +7,7 @@ use axum::Json;
 use axum::body::Bytes;
 use axum::extract::Request;
 use axum::response::IntoResponse;
-use common::pictures::{self, Format};
+use common::media::{Format, SIGNATURE_LENGTH, without_metadata};
 use common::routes::{Routes, get, post, put};
 use futures_util::{StreamExt, stream};
 use http::{HeaderMap, header::CACHE_CONTROL};
@@ -29,14 +29,6 @@ const MAX_DESCRIPTION: usize = 1500;
 
 /// An upload counts as this many ordinary write requests against the rate limit.
 const UPLOAD_COST: u32 = 10;
-
-/// The accepted types of video, each with the offset and the magic bytes that identify it. The
-/// first match wins.
-const VIDEO_TYPES: [(&str, usize, &[u8]); 3] = [
-    ("video/quicktime", 4, b"ftypqt"),
-    ("video/mp4", 4, b"ftyp"),
-    ("video/webm", 0, b"\x1a\x45\xdf\xa3"),
-];
 
 pub(super) fn routes(access: &Access) -> Routes<Arc<App>> {
     // Allow 8 KiB on top of the file for the description and the multipart headers.
@@ -105,27 +97,16 @@ async fn read_other(mut field: Field<'_>, params: &mut Params) -> Result<()> {
 /// Stores an uploaded file, and detects its media type from its first bytes. We ignore the declared
 /// type, because the Mastodon client `toot` sends none, and an attacker would send a false one.
 async fn store(app: &App, owner: UserId, mut file: Field<'_>) -> Result<Media> {
-    let start = file.read(pictures::SIGNATURE_LENGTH).await?;
-    let content_type = detect_type(&start).ok_or_else(unknown_type)?;
+    let start = file.read(SIGNATURE_LENGTH).await?;
+    let content_type = Format::detect(&start).ok_or_else(unknown_type)?.media_type();
 
     let content = stream::iter([Ok(Bytes::from(start))]).chain(file.into_stream());
-    let content = pictures::without_metadata(content_type, content);
+    let content = without_metadata(content_type, content);
     app.media.store(owner, content_type, pin!(content)).await
 }
 
-fn detect_type(start: &[u8]) -> Option<&'static str> {
-    if let Some(picture) = Format::detect(start) {
-        return Some(picture.media_type());
-    }
-
-    let video =
-        VIDEO_TYPES.iter().find(|(_, at, mark)| start.get(*at..at + mark.len()) == Some(mark));
-    video.map(|(name, ..)| *name)
-}
-
 pub(super) fn accepted_types() -> Vec<&'static str> {
-    let videos = VIDEO_TYPES.map(|(name, ..)| name);
-    Format::ALL.map(Format::media_type).into_iter().chain(videos).collect()
+    Format::ALL.map(Format::media_type).into()
 }
 
 async fn show(viewer: Viewer, Me(me): Me, Segment(id): Segment<MediaId>) -> Answer {
@@ -161,8 +142,7 @@ async fn download(
     Segment(name): Segment<String>,
     headers: HeaderMap,
 ) -> Result<impl IntoResponse> {
-    let media = db::media::named(&app.db, &name).await?.ok_or(FeedError::NotFound("file"))?;
-    let response = app.media.objects.respond(&media.name, &media.content_type, &headers).await?;
+    let response = app.media.respond(name, &headers).await?;
     Ok(([(CACHE_CONTROL, "private, max-age=86400, immutable")], response))
 }
 

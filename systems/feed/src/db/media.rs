@@ -9,7 +9,8 @@
 
 use std::time::Duration;
 
-use common::db::{Db, Tx, sql};
+use common::db::{Db, Sql, Tx, sql};
+use common::media::Cleaning;
 
 use super::Result;
 use crate::media::{Media, MediaId};
@@ -19,8 +20,8 @@ use crate::user::UserId;
 const LIFETIME: Duration = Duration::from_hours(24);
 
 pub(crate) async fn insert(tx: &mut Tx, id: MediaId, owner: UserId, name: &str) -> Result<()> {
-    let insert = "insert into media(id, owner, name, expires)
-                  values (:id, :owner, :name, now_ms() + :lifetime)";
+    let insert = "insert into media(id, owner, name, expires, cleaning)
+                  values (:id, :owner, :name, now_ms() + :lifetime, 'done')";
     tx.execute(sql!(insert, id, owner, name, lifetime = LIFETIME)).await.map(drop)
 }
 
@@ -54,9 +55,18 @@ pub(crate) async fn attach(tx: &mut Tx, id: MediaId, owner: UserId) -> Result<Op
     tx.optional(sql!(update, id, owner)).await
 }
 
-pub(crate) async fn named(db: &Db, name: &str) -> Result<Option<Media>> {
-    let select = "select * from media where name = :name and content_type is not null";
+/// Returns the type and the state of the file with this name.
+pub(crate) async fn named(db: &Db, name: &str) -> Result<Option<(String, Cleaning)>> {
+    let select = "select content_type, cleaning from media
+                  where name = :name and content_type is not null";
     db.optional(sql!(select, name)).await
+}
+
+/// Returns the statement that records whether a file is cleaned, unless the file is discarded.
+pub(crate) fn set_cleaning(name: &str, cleaning: Cleaning) -> Sql {
+    let update =
+        "update media set cleaning = :cleaning where name = :name and content_type is not null";
+    sql!(update, cleaning, name)
 }
 
 /// Marks a file as discarded. Returns its owner, and the size that was charged to the owner's

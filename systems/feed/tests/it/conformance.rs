@@ -107,7 +107,8 @@ impl System for Feed {
 }
 
 fn upload(line: &str) -> Request {
-    let form = format!("{FILE_HEAD}\0\0\0\x18ftypisom{{text}}\r\n--cut--\r\n");
+    // The file is a GIF that ends within its pixels, and so is stored whole.
+    let form = format!("{FILE_HEAD}GIF89a1111111,1111111111{{text}}\r\n--cut--\r\n");
     Request::new(line).header("content-type", FORM).body(form)
 }
 

@@ -16,4 +16,5 @@ mod polling;
 mod posts;
 mod ranking;
 mod scale;
+mod stored_media;
 mod support;

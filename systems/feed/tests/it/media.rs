@@ -2,11 +2,12 @@
 
 use futures_util::{StreamExt, future::join_all};
 use serde_json::Value;
-use testing::{answer, ok, python, until};
+use testing::media::video;
+use testing::{answer, installed, ok, python, until};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-use crate::support::{EMPTY, FILE_HEAD, FORM, HTTP, IMAGE, Site, User, VIDEO, id, ids};
+use crate::support::{EMPTY, FILE_HEAD, FORM, HTTP, IMAGE, Site, User, id, ids};
 
 fn url(post: &Value) -> &str {
     post["media_attachments"][0]["url"].as_str().unwrap()
@@ -20,10 +21,10 @@ async fn the_media_type_is_detected_from_the_content_and_range_requests_work() {
         assert_eq!(answer(ada.upload(file.as_bytes())).await.0, 422);
     }
 
-    let post = ada.post_file(&[VIDEO, &vec![0; 6 << 20], b"end"].concat()).await;
+    let post = ada.post_file(&video(&[&vec![0; 6 << 20][..], b"end"].concat())).await;
     assert_eq!(post["media_attachments"][0]["type"], "video");
     let end = HTTP.get(url(&post)).header("range", "bytes=-3").send().await.unwrap();
-    assert_eq!(end.headers()["content-type"], "video/mp4");
+    assert_eq!(end.headers()["content-type"], "video/webm");
     assert_eq!(end.headers()["x-content-type-options"], "nosniff");
     assert_eq!(end.text().await.unwrap(), "end");
 
@@ -59,7 +60,7 @@ async fn the_upload_quota_applies_per_user_even_to_concurrent_uploads() {
     let site = Site::start(&["--no-demo", "--quota", "1MB"]).await;
     let ada = site.user("ada").await;
     let bob = site.user("bob").await;
-    let file = [VIDEO, &vec![0; 400 << 10]].concat();
+    let file = video(&vec![0; 400 << 10]);
     let two_files = [&file[..], b"\r\n", FILE_HEAD.as_bytes(), IMAGE].concat();
     assert_eq!(answer(bob.upload(&two_files)).await.0, 422, "it does not count");
 
@@ -144,7 +145,7 @@ async fn stalled_media_downloads_do_not_block_other_requests() {
 
     // Use a file that is too large for a socket's buffers, and more stalled clients than there are
     // database connections.
-    let file = [VIDEO, &vec![0; 12 << 20]].concat();
+    let file = video(&vec![0; 12 << 20]);
     let post = ada.post_file(&file).await;
     let request = format!("GET {} HTTP/1.1\r\nhost: a\r\n\r\n", url(&post));
 
@@ -162,19 +163,22 @@ async fn stalled_media_downloads_do_not_block_other_requests() {
 }
 
 #[tokio::test]
-async fn photos_lose_their_metadata_and_look_the_same() {
+async fn photos_and_videos_lose_their_metadata_and_look_the_same() {
+    if !installed("ffmpeg") || !installed("exiftool") {
+        return;
+    }
     let site = Site::start(EMPTY).await;
     let ada = site.user("ada").await;
     let url = site.nodes[0].url("/api/v2/media");
-    python("pictures.py", &["PIL", "pillow_heif", "requests"], &["feed", &url, &ada.token]);
+    python("media.py", &["PIL", "pillow_heif", "requests"], &["feed", &url, &ada.token]);
 }
 
 #[tokio::test]
 async fn head_describes_the_whole_file_despite_a_range() {
     let site = Site::start(EMPTY).await;
-    let post = site.user("ada").await.post_file(VIDEO).await;
+    let post = site.user("ada").await.post_file(IMAGE).await;
 
     let head = HTTP.head(url(&post)).header("range", "bytes=2-4").send().await.unwrap();
     assert_eq!(head.status(), 200);
-    assert_eq!(head.headers()["content-length"], VIDEO.len().to_string());
+    assert_eq!(head.headers()["content-length"], IMAGE.len().to_string());
 }

@@ -4,7 +4,7 @@
 use futures_util::future::join_all;
 use serde_json::json;
 
-use crate::support::{EMPTY, HTTP, IMAGE, Site, User, VIDEO, id, ids};
+use crate::support::{EMPTY, HTTP, IMAGE, Site, User, id, ids};
 
 async fn top(reader: &User) -> (String, Vec<i64>) {
     let request = reader.request("GET", "timelines/list/1");
@@ -29,7 +29,7 @@ async fn posts_are_ranked_by_age_reactions_relationship_kind_and_diversity() {
     join_all(authors.iter().map(|fan| fan.react(liked, "favourite"))).await;
     let of_friend = id(&authors[1].post_file(IMAGE).await);
     authors[1].follow(&reader).await;
-    let video = id(&authors[2].post_file(VIDEO).await);
+    let video = id(&authors[2].post_file(&testing::media::video(b"frame")).await);
     let of_favorite = authors[3].post("the reader liked an old post of mine").await;
     let image = id(&authors[4].post_file(IMAGE).await);
     let plain = authors[5].post("plain").await;
@@ -55,7 +55,7 @@ async fn posts_are_ranked_by_age_reactions_relationship_kind_and_diversity() {
 async fn the_feed_is_chronological_if_the_ranking_fails_or_hangs() {
     let site = Site::start(EMPTY).await;
     let ada = site.user("ada").await;
-    let video = id(&ada.post_file(VIDEO).await);
+    let video = id(&ada.post_file(&testing::media::video(b"frame")).await);
     let text = ada.post("text").await;
     for fault in ["fails", "hangs"] {
         ada.set(json!({ "ranking": fault })).await;

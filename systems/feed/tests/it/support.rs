@@ -12,7 +12,6 @@ use testing::{Data, Program, eventually, ok};
 
 pub(crate) const FEED: &str = env!("CARGO_BIN_EXE_feed");
 pub(crate) const IMAGE: &[u8] = include_bytes!("../../web/avatar.png");
-pub(crate) const VIDEO: &[u8] = b"\0\0\0\x18ftypisom and so on";
 pub(crate) const EMPTY: &[&str] = &["--no-demo", "--limit", "100000/s"];
 
 /// An HTTP client that does not reuse connections. A pooled connection could be dead, because each

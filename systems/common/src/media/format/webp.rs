@@ -5,7 +5,7 @@ use img_parts::ImageEXIF;
 use img_parts::riff::RiffContent;
 use img_parts::webp::WebP;
 
-use super::{MAX_PARTS, PictureError, Result, orientation, take};
+use super::{MAX_PARTS, MediaError, Result, exif, take};
 
 const PIXELS: [&[u8; 4]; 3] = [b"VP8 ", b"VP8L", b"ANMF"];
 
@@ -19,10 +19,10 @@ pub(super) fn clean(file: Bytes) -> Result<Bytes> {
     check_chunk_count(&file)?;
     let mut webp = WebP::from_bytes(file)?;
     if !PIXELS.iter().any(|id| webp.has_chunk(**id)) {
-        return Err(PictureError::Damaged);
+        return Err(MediaError::Damaged);
     }
 
-    let exif = webp.exif().and_then(|exif| orientation::only(&exif));
+    let exif = webp.exif().and_then(|exif| exif::for_viewers(&exif));
     let chunks = webp.chunks_mut();
     chunks.retain(|chunk| PIXELS.contains(&&chunk.id()) || OTHERS_NEEDED.contains(&&chunk.id()));
 
@@ -50,11 +50,11 @@ fn check_chunk_count(mut file: &[u8]) -> Result<()> {
         // WebP has none of RIFF's nested lists, whose chunks would escape the count.
         let (id, content) = take_chunk(&mut rest)?;
         if matches!(id, b"RIFF" | b"LIST" | b"seqt") {
-            return Err(PictureError::Damaged);
+            return Err(MediaError::Damaged);
         }
         take(&mut rest, content.len() % 2)?;
     }
-    Err(PictureError::TooManyParts)
+    Err(MediaError::TooManyParts)
 }
 
 /// Removes a chunk from the front of `rest`, and returns its id and its content.

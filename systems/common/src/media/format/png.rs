@@ -3,7 +3,7 @@
 use bytes::{Buf, Bytes};
 use img_parts::png::PngChunk;
 
-use super::{PictureError, Result, orientation};
+use super::{MediaError, Result, exif};
 
 const SIGNATURE: &[u8] = b"\x89PNG\r\n\x1a\n";
 
@@ -17,7 +17,7 @@ const NEEDED: [&[u8; 4]; 19] = [
 /// Reads one chunk at a time, because a list of all chunks can be larger than the file.
 pub(super) fn clean(mut rest: Bytes) -> Result<Bytes> {
     if !rest.starts_with(SIGNATURE) {
-        return Err(PictureError::Damaged);
+        return Err(MediaError::Damaged);
     }
     rest.advance(SIGNATURE.len());
 
@@ -41,7 +41,7 @@ pub(super) fn clean(mut rest: Bytes) -> Result<Bytes> {
 
 fn needed_part(chunk: PngChunk) -> Option<PngChunk> {
     match &chunk.kind() {
-        b"eXIf" => Some(PngChunk::new(*b"eXIf", orientation::only(chunk.contents())?)),
+        b"eXIf" => Some(PngChunk::new(*b"eXIf", exif::for_viewers(chunk.contents())?)),
         kind => NEEDED.contains(&kind).then_some(chunk),
     }
 }

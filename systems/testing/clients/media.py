@@ -1,8 +1,8 @@
-"""Makes photos that tell their location, and checks with Pillow what a system serves of them.
+"""Makes photos and videos that tell their location, and checks what a system serves of them.
 
-Usage: pictures.py write DIRECTORY
-       pictures.py feed URL TOKEN
-       pictures.py chat URL_OF_ATTACHMENTS TOKEN
+Usage: media.py write DIRECTORY
+       media.py feed URL TOKEN
+       media.py chat URL_OF_ATTACHMENTS TOKEN
 """
 
 import io
@@ -11,6 +11,7 @@ import struct
 import sys
 from pathlib import Path
 
+import media_tools
 import pillow_heif
 import requests
 from PIL import ExifTags, Image, ImageCms, ImageOps, ImageSequence, PngImagePlugin
@@ -19,6 +20,8 @@ pillow_heif.register_heif_opener()
 
 PLACE = b"Ada lives here"
 XMP = b'<x:xmpmeta xmlns:x="adobe:ns:meta/"><city>' + PLACE + b"</city></x:xmpmeta>"
+# The pixels are twice as wide as high, and the thumbnail has five of them.
+JFIF_WITH_THUMBNAIL = b"\xff\xe0\0\x1fJFIF\0\1\1\0\0\1\0\2\5\1" + PLACE + b"!"
 PROFILE = ImageCms.ImageCmsProfile(ImageCms.createProfile("sRGB")).tobytes()
 
 
@@ -66,11 +69,13 @@ def photos():
         "iptc.jpeg": jpeg[:2] + jpeg_segment(0xED) + jpeg_segment(0xE2) + jpeg[2:],
         "scans.jpeg": scans[:last_scan] + jpeg_segment(0xE1) + scans[last_scan:],
         "two-images.jpeg": jpeg + jpeg,
+        "thumbnail.jpeg": jpeg[:2] + JFIF_WITH_THUMBNAIL + jpeg[20:],
         "cmyk.jpeg": save("JPEG", "CMYK", orientation=1),
         "text.png": save("PNG", "RGBA", pnginfo=text),
         "palette.png": save("PNG", "P", transparency=0),
         "animated.png": save("PNG", frames=3),
         "animated.gif": gif[:-1] + b"\x21\xff\x0bXMP DataXMP\x0e" + PLACE + b"\0;",
+        "stray-zero.gif": gif[:-1] + b"\0;",
         "lossy.webp": save("WEBP", "RGBA"),
         "lossless.webp": save("WEBP", lossless=True, orientation=1),
         "animated.webp": save("WEBP", frames=3),
@@ -88,7 +93,7 @@ def appearance(file):
         (ImageOps.exif_transpose(frame).convert("RGBA").tobytes(), frame.info.get("duration"))
         for frame in ImageSequence.Iterator(image)
     ]
-    return frames, image.info.get("icc_profile"), image.info.get("loop")
+    return frames, [image.info.get(key) for key in ("icc_profile", "loop", "jfif_density")]
 
 
 def assert_is_clean(name, original, served):
@@ -121,14 +126,14 @@ def assert_is_refused(file, media_type):
     assert "picture" in response.json()["detail"], response.text
 
 
-def check_system():
+def check_photos():
     for name, photo in photos().items():
         media_type = f"image/{name.split('.')[1]}"
         served, served_type = round_trip(photo + PLACE, media_type)
         assert served_type == media_type, (name, served_type)
         assert_is_clean(name, photo, served)
-        # A JPEG that ends within its pixels looks like one that only lacks its end marker.
-        cut = 200 if media_type == "image/jpeg" else len(photo) // 3
+        # Browsers show a JPEG or a GIF that ends within its pixels.
+        cut = 200 if media_type in ("image/jpeg", "image/gif") else len(photo) // 3
         assert_is_refused(photo[:cut], media_type)
 
     # The content decides, and not the type that the client has given.
@@ -139,12 +144,28 @@ def check_system():
         assert round_trip(save("BMP"), "image/bmp")[0] == save("BMP")
 
 
+def check_files_of_other_programs():
+    originals = media_tools.files()
+    served = {}
+    for name, file in originals.items():
+        media_type = media_tools.media_type(name)
+        served[name], served_type = round_trip(file, media_type)
+        assert served_type == media_type, (name, served_type)
+        if media_type.startswith("image/"):
+            assert appearance(served[name]) == appearance(file), f"{name} looks different"
+    media_tools.assert_are_clean(originals, served)
+
+    assert_is_refused(originals["phone.mp4"][:-100], "video/mp4")
+    assert_is_refused(b"RIFF\0\0\0\0AVI LIST", "video/x-msvideo")
+
+
 command, target, *token = sys.argv[1:]
 if command == "write":
-    for name, photo in photos().items():
+    for name, photo in (photos() | media_tools.files()).items():
         (Path(target) / name).write_bytes(photo)
 else:
     session = requests.Session()
     session.headers["authorization"] = f"Bearer {token[0]}"
-    check_system()
+    check_files_of_other_programs()
+    check_photos()
 print("passed")

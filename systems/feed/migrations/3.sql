@@ -1,0 +1,3 @@
+-- Whether a file has lost its metadata: `pending`, `done`, or `refused`. Files that are already
+-- stored are cleaned on their first download.
+alter table media add column cleaning text not null default 'pending';
