@@ -3,7 +3,7 @@
 /// The location in a [`video_with_location`].
 pub const LOCATION: &str = "+48.8582+002.2945/";
 
-/// Returns a WebM file without metadata, which ends with its only frame.
+/// Returns a `WebM` file without metadata, which ends with its only frame.
 pub fn video(frame: &[u8]) -> Vec<u8> {
     let track = element(b"\xae", b"\xd7\x81\x01\x83\x81\x01");
     let block = element(b"\xa3", &[b"\x81\0\0\x80", frame].concat());

@@ -57,7 +57,7 @@ pub enum Format {
     QuickTime,
     /// MP4, or one of its relatives, such as 3GP and M4A.
     Mp4,
-    /// WebM or Matroska.
+    /// `WebM` or Matroska.
     WebM,
 }
 

@@ -67,7 +67,7 @@ impl AsRef<[u8]> for Held {
 }
 
 impl Stored {
-    /// Like [`Objects::respond`], but never sends other people's metadata.
+    /// Like [`Objects::respond`], but never sends another user's metadata.
     ///
     /// `record` returns the statement that sets the state in the attachment's row. The statement
     /// must match no row once the attachment's deletion has begun.

@@ -1,4 +1,4 @@
-//! Damaged and unusual pictures and videos. The tests of feed and chat check what remains of sound ones.
+//! Damaged and unusual pictures and videos. The tests of feed and chat check the ordinary ones.
 
 use std::fs;
 

@@ -17,7 +17,7 @@ const INTEROPERABILITY_INDEX: u16 = 0x0001;
 /// The values of [`COLOR_SPACE`] for sRGB, which viewers assume anyway, and for "uncalibrated".
 const UNNAMED_SPACES: [u32; 2] = [1, 0xffff];
 
-/// The value of [`INTEROPERABILITY_INDEX`] that stands for Adobe RGB.
+/// The value of [`INTEROPERABILITY_INDEX`] that names Adobe RGB.
 const ADOBE_RGB: &[u8] = b"R03\0";
 
 const TEXT: u16 = 2;

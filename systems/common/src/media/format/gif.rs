@@ -77,7 +77,7 @@ fn skip_frame_header(rest: &mut &[u8]) -> Result<()> {
     Ok(())
 }
 
-/// Skips the data of a frame or an extension, which is a list of pieces that ends with an empty one.
+/// Skips the data of a frame or an extension, a list of pieces that ends with an empty one.
 fn skip_data(rest: &mut &[u8]) -> Result<()> {
     while let length @ 1.. = take_number(rest, 1)? {
         take(rest, length)?;

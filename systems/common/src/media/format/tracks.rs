@@ -160,7 +160,7 @@ impl<'a> Sizes<'a> {
 }
 
 /// Reads the size of the samples from the description of a sound track. For uncompressed and
-/// simply compressed sound, QuickTime writes a 1 into the table of sizes instead.
+/// simply compressed sound, a MOV file has a 1 in the table of sizes instead.
 fn sound_layout(description: Part<'_>) -> Result<Layout<'static>> {
     let number = |offset, width| number_at(description.content, offset, width);
     let channels = number(16, 2)?;

@@ -1,7 +1,7 @@
-//! WebM and Matroska files are trees of elements (RFC 9559).
+//! `WebM` and Matroska files are trees of elements (RFC 9559).
 //!
 //! A converter copies the location into the tags, and keeps a drone's subtitles. The index refers
-//! to offsets in the file, so such an element is overwritten with a `Void` element of the same size.
+//! to offsets in the file, so such an element becomes a `Void` element of the same size.
 
 use std::collections::HashMap;
 use std::ops::Range;
@@ -224,7 +224,7 @@ fn width(bytes: &[u8]) -> Result<usize> {
     }
 }
 
-/// Removes a size from the front of `rest`. Also returns whether it stands for an unknown size.
+/// Removes a size from the front of `rest`. Also returns whether the size is unknown.
 fn take_size(rest: &mut &[u8]) -> Result<(usize, bool)> {
     let width = width(rest)?;
     let mask = (1_u64 << (7 * width)) - 1;
