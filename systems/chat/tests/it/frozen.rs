@@ -75,3 +75,13 @@ async fn a_sqlite_store_keeps_its_runs() {
 async fn a_postgres_backup_with_runs_opens() {
     check_store(CHAT, "chat/postgres-2").await;
 }
+
+#[tokio::test]
+async fn a_sqlite_store_knows_which_files_are_cleaned() {
+    check_store(CHAT, "chat/sqlite-3").await;
+}
+
+#[tokio::test]
+async fn a_postgres_backup_knows_which_files_are_cleaned() {
+    check_store(CHAT, "chat/postgres-3").await;
+}

@@ -7,6 +7,7 @@ use testing::Program;
 use testing::frozen::Sample;
 use testing::media::{LOCATION, video, video_with_location};
 
+use crate::push::{TOKEN, notify};
 use crate::support::{CHAT, User};
 
 /// The token of Bob, to whom Ada has sent the sample's attachment.
@@ -18,7 +19,11 @@ async fn start_with(file: &[u8]) -> (Program, Sample, PathBuf) {
     let objects = sample.data().directory().join("chat-objects/attachments");
     let path = objects.join(sample.client("attachment"));
     fs::write(&path, file).unwrap();
-    (sample.resume(CHAT, &[]).await, sample, path)
+
+    // The sample's pending jobs send push messages.
+    let (url, _) = notify(async |_| ()).await;
+    let node = sample.resume(CHAT, &["--notify", &url, "--notify-token", TOKEN]).await;
+    (node, sample, path)
 }
 
 async fn download(node: &Program, sample: &Sample, token: &str) -> (u16, Vec<u8>) {

@@ -29,3 +29,13 @@ async fn a_sqlite_store_keeps_the_answers_to_a_deleted_reply() {
 async fn a_postgres_backup_keeps_the_answers_to_a_deleted_reply() {
     check_store(FEED, "feed/postgres-2").await;
 }
+
+#[tokio::test]
+async fn a_sqlite_store_knows_which_files_are_cleaned() {
+    check_store(FEED, "feed/sqlite-3").await;
+}
+
+#[tokio::test]
+async fn a_postgres_backup_knows_which_files_are_cleaned() {
+    check_store(FEED, "feed/postgres-3").await;
+}
