@@ -5,15 +5,16 @@ use crate::db::{self, TreeTx};
 use crate::entry::{Entry, Kind};
 use crate::error::{Error, Result};
 use crate::hash::Hash;
-use crate::ids::{ContentId, UploadId, Version};
+use crate::ids::{ContentId, FileId, UploadId, Version};
 use crate::locking::{self, Access};
 use crate::path::FilePath;
 use crate::preconditions::Preconditions;
+use crate::sharing::Publish;
 use crate::subtrees::Deletion;
 use crate::tree::Tree;
 use crate::{dedup, files, quota, saves, trash};
 
-pub(crate) const MAX_COPIES: usize = 100;
+const MAX_COPIES: usize = 100;
 
 /// Saves a file that a device has edited. `base` is the content from which the device started. If
 /// the path has different content by now, saves the edited file as a conflict copy next to the
@@ -30,10 +31,14 @@ pub(crate) async fn save_or_copy(
 ) -> Result<Entry> {
     locking::check(tx, path, Access::Modify)?;
     let id = ContentId::of(chunks.iter());
+    let deleted = match base {
+        Some(base) => make_way_for_return(tx, path, base).await?,
+        None => None,
+    };
     files::add_ancestors(tx, path).await?;
 
     for number in 0..=MAX_COPIES {
-        let place = place(path, number)?;
+        let place = place(path, Kind::File, number)?;
         let old = files::find(tx, &place).await?;
         let is_base = |old: &Entry| number == 0 && !old.is_folder() && base == Some(&old.content);
         match old {
@@ -49,10 +54,9 @@ pub(crate) async fn save_or_copy(
                 let is_new = old.is_none();
                 let saved = files::save(tx, &place, old, content, modified).await?;
 
-                if let Some(base) = base.filter(|_| is_new)
-                    && let Some(deleted) = db::trash::latest_with(tx, path, base).await?
-                {
+                if let Some(deleted) = deleted.filter(|_| is_new) {
                     trash::continue_as(tx, deleted, &saved).await?;
+                    return Ok(Entry { file: deleted, ..saved });
                 }
                 return Ok(saved);
             }
@@ -62,12 +66,45 @@ pub(crate) async fn save_or_copy(
     Err(too_many_copies())
 }
 
-/// Returns the path of the conflict copy with this number, or `path` itself for 0.
-pub(crate) fn place(path: &FilePath, number: usize) -> Result<FilePath> {
-    if number == 0 { Ok(path.clone()) } else { path.conflict_copy(number) }
+/// Returns the deleted file that an edit of `base` continues, and brings back its folders. If one
+/// of their names is taken, the edit goes into another folder, and so it is a new file.
+async fn make_way_for_return(
+    tx: &mut TreeTx,
+    path: &FilePath,
+    base: &ContentId,
+) -> Result<Option<FileId>> {
+    let Some(deleted) = db::trash::latest_with(tx, path, base).await? else { return Ok(None) };
+
+    let folders = db::trash::ancestors(tx, deleted.file).await?;
+    if let (Some(top), Some(parent)) = (folders.first(), folders.last()) {
+        if files::find(tx, &top.path).await?.is_some() {
+            return Ok(None);
+        }
+
+        // A link gets to show only the names and the content that this request has sent.
+        let folder = trash::new_folder(tx, parent);
+        trash::revive(tx, parent, folder, Publish::Confirmed).await?;
+    }
+    Ok(Some(deleted.file))
 }
 
-pub(crate) fn too_many_copies() -> Error {
+/// Returns `path` if it is unoccupied, and otherwise the path of its next conflict copy.
+pub(crate) async fn free_place(tx: &mut TreeTx, path: &FilePath, kind: Kind) -> Result<FilePath> {
+    for number in 0..=MAX_COPIES {
+        let place = place(path, kind, number)?;
+        if files::find(tx, &place).await?.is_none() {
+            return Ok(place);
+        }
+    }
+    Err(too_many_copies())
+}
+
+/// Returns the path of the conflict copy with this number, or `path` itself for 0.
+fn place(path: &FilePath, kind: Kind, number: usize) -> Result<FilePath> {
+    if number == 0 { Ok(path.clone()) } else { path.conflict_copy(number, kind == Kind::File) }
+}
+
+fn too_many_copies() -> Error {
     Error::TooLarge { field: "conflict copies", limit: MAX_COPIES, unit: "per file" }
 }
 

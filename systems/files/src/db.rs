@@ -19,6 +19,25 @@ macro_rules! subtree {
     };
 }
 
+/// Expands to a query for the ids of what was deleted from the folder `:folder`, at any depth. That
+/// folder is at `:path`, or is deleted itself.
+macro_rules! deleted_content {
+    () => {
+        concat!(
+            " with recursive content(file) as (
+                  select file from trash where owner = :owner and folder in array(
+                      select :folder union all select file from files where",
+            subtree!(),
+            "         and kind = 'folder' and (select file from trash
+                          where owner = :owner and file = :folder) is null)
+                  union all
+                  select trash.file from content cross join trash
+                  where trash.owner = :owner and trash.folder = content.file)
+              select file from content "
+        )
+    };
+}
+
 /// Expands to an SQL condition that is true for a row of `chunks` if some file version uses that
 /// chunk.
 macro_rules! chunk_is_used {
@@ -55,7 +74,11 @@ pub(crate) use self::tree_tx::TreeTx;
 
 const SCHEMA: Schema = Schema::new(
     "files",
-    &[include_str!("../migrations/1.sql"), include_str!("../migrations/2.sql")],
+    &[
+        include_str!("../migrations/1.sql"),
+        include_str!("../migrations/2.sql"),
+        include_str!("../migrations/3.sql"),
+    ],
 );
 
 const BYTE_ORDER: Schema = Schema::new(

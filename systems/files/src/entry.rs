@@ -12,7 +12,7 @@ use crate::properties::Properties;
 #[derive(Clone, Debug, Default, Serialize)]
 pub(crate) struct Entry {
     pub(crate) version: Version,
-    #[serde(skip)]
+    #[serde(rename = "id")]
     pub(crate) file: FileId,
     pub(crate) path: FilePath,
     pub(crate) kind: Kind,

@@ -30,6 +30,11 @@ pub(crate) enum Error {
     PreconditionFailed,
     #[error("A WebDAV client has locked `{0}`.")]
     Locked(FilePath),
+    #[error(
+        "The link of `{0}` would show something that it did not reach when that was deleted or \
+         replaced. End the link, or confirm the restore with `publish=true`."
+    )]
+    WouldPublish(FilePath),
     #[error("Chunks of this file are missing. Send them again.")]
     MissingChunks,
     #[error("The changes after this cursor are not known. List the files again.")]
@@ -95,6 +100,7 @@ impl From<Error> for Problem {
             Error::IsAFolder(_) => (StatusCode::CONFLICT, "is-a-folder"),
             Error::PreconditionFailed => (StatusCode::PRECONDITION_FAILED, "changed"),
             Error::Locked(_) => (StatusCode::LOCKED, "locked"),
+            Error::WouldPublish(_) => (StatusCode::CONFLICT, "would-publish"),
             Error::MissingChunks => (StatusCode::CONFLICT, "missing-chunks"),
             Error::StaleCursor => (StatusCode::GONE, "stale-cursor"),
             Error::Quota(_) => (StatusCode::INSUFFICIENT_STORAGE, "quota"),

@@ -82,15 +82,6 @@ pub(crate) async fn add_folder(tx: &mut TreeTx, path: &FilePath) -> Result<Entry
 
 /// Creates the folders above a path, unless they exist.
 pub(crate) async fn add_ancestors(tx: &mut TreeTx, path: &FilePath) -> Result<()> {
-    let mut folders = missing_ancestors(tx, path).await?;
-    if folders.is_empty() {
-        return Ok(());
-    }
-    add_versions(tx, &mut folders).await
-}
-
-/// Returns the folders that have to be created above a path, after checking that they may be.
-pub(crate) async fn missing_ancestors(tx: &mut TreeTx, path: &FilePath) -> Result<Vec<Entry>> {
     let ancestors = path.ancestors();
     let existing = db::files::find_locked(tx, &ancestors.iter().collect::<Vec<_>>()).await?;
     if let Some(file) = existing.iter().find(|entry| !entry.is_folder()) {
@@ -99,13 +90,12 @@ pub(crate) async fn missing_ancestors(tx: &mut TreeTx, path: &FilePath) -> Resul
 
     // Every entry's parent exists, so the existing folders are always at the start of `ancestors`.
     let missing = ancestors.into_iter().skip(existing.len());
-    let folders: Vec<_> =
+    let mut folders: Vec<_> =
         missing.map(|path| Entry { path, modified: tx.now, ..Entry::default() }).collect();
 
-    if let Some(first) = folders.first() {
-        locking::check(tx, &first.path, Access::Bind)?;
-    }
-    Ok(folders)
+    let Some(first) = folders.first() else { return Ok(()) };
+    locking::check(tx, &first.path, Access::Bind)?;
+    add_versions(tx, &mut folders).await
 }
 
 /// Gives each entry the next version number, charges it to the quota, and makes it the current

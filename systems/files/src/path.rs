@@ -93,12 +93,21 @@ impl FilePath {
         encode(self.0.strip_prefix(&ancestor.0).unwrap_or_default())
     }
 
-    /// Returns the path for a conflicting copy of this file, such as `/notes (conflict 1).txt`. A
-    /// long name is shortened to make room for the suffix.
-    pub(crate) fn conflict_copy(&self, number: usize) -> Result<Self> {
+    /// Returns what this path becomes when `from`, which contains it, moves to `to`.
+    pub(crate) fn moved(&self, from: &Self, to: &Self) -> Result<Self> {
+        let path = format!("{to}{}", self.0.strip_prefix(&from.0).unwrap_or_default());
+        if path.len() > MAX_PATH {
+            return Err(Self::too_long());
+        }
+        Ok(Self(path))
+    }
+
+    /// Returns the path for a conflicting copy, such as `/notes (conflict 1).txt` for a file, and
+    /// `/v1.2 (conflict 1)` for a folder. A long name is shortened to make room for the suffix.
+    pub(crate) fn conflict_copy(&self, number: usize, is_file: bool) -> Result<Self> {
         let name = self.name();
         let parent = self.parent();
-        let dot = name.rfind('.').filter(|&dot| dot > 0 && name.len() - dot <= 16);
+        let dot = name.rfind('.').filter(|&dot| is_file && dot > 0 && name.len() - dot <= 16);
         let (stem, extension) = name.split_at(dot.unwrap_or(name.len()));
 
         let end = format!(" (conflict {number}){extension}");

@@ -3,6 +3,8 @@
 //! A purge uses many short transactions, so that other users' writes do not have to wait for all of
 //! it.
 
+use std::iter;
+
 use crate::db::history::Scope;
 use crate::db::{self, TreeTx};
 use crate::entry::Kind;
@@ -16,33 +18,47 @@ use crate::{dedup, history, quota};
 /// version per transaction, because a whole page of them could have millions of rows.
 const MANY_CHUNKS: usize = 250;
 
-/// Purges all versions in the history of a path that are not current. Returns their number.
-pub(crate) async fn all(tree: &Tree, path: &FilePath) -> Result<usize> {
-    if let Scope::File(_, file) = history::scope(tree, path).await? {
-        return purge_files(tree, &[file], None).await;
+/// Purges all versions in a history that are not current. Returns their number.
+pub(crate) async fn all(tree: &Tree, scope: &Scope) -> Result<usize> {
+    if scope.kind == Kind::File {
+        return purge_files(tree, &[scope.file], None).await;
     }
 
+    let Tree { app, owner, .. } = tree;
     let mut total = 0;
-    let mut after = (path.clone(), FileId::default());
+    let mut after = (scope.path.clone(), FileId::default());
     loop {
-        let members = db::history::members(&tree.app.db, &tree.owner, path, &after).await?;
-        let Some(last) = members.last() else { return Ok(total) };
+        let page = db::history::entries_below(&app.db, owner, &scope.path, &after).await?;
+        let Some(last) = page.last() else { return Ok(total) };
         after = last.clone();
 
-        let files: Vec<_> = members.into_iter().map(|(_, file)| file).collect();
-        total += purge_files(tree, &files, None).await?;
+        let files = page.into_iter().map(|(_, file)| file);
+        let members = db::history::members(&app.db, owner, scope, files).await?;
+        total += purge_files(tree, &members, None).await?;
     }
 }
 
-/// Purges one version, if it is in the history of `path` and is not current. Returns 0 or 1.
-pub(crate) async fn one(tree: &Tree, path: &FilePath, version: Version) -> Result<usize> {
-    match history::find(tree, version).await {
-        Ok((old, current_path)) if old.path == *path || path.contains(&current_path) => {
-            purge_files(tree, &[old.file], Some(version)).await
+/// Purges one version that is not current, if it is in `scope`, or if `path` is where it was stored
+/// or where its file is now. Returns 0 or 1.
+pub(crate) async fn one(
+    tree: &Tree,
+    path: &FilePath,
+    scope: Option<&Scope>,
+    version: Version,
+) -> Result<usize> {
+    let (old, current_path) = match history::find(tree, version).await {
+        Err(Error::NotFound) => return Ok(0),
+        found => found?,
+    };
+
+    let files = match scope {
+        _ if *path == old.path || *path == current_path => vec![old.file],
+        Some(scope) if scope.path.contains(&current_path) => {
+            db::history::members(&tree.app.db, &tree.owner, scope, iter::once(old.file)).await?
         }
-        Ok(_) | Err(Error::NotFound) => Ok(0),
-        Err(error) => Err(error),
-    }
+        _ => return Ok(0),
+    };
+    purge_files(tree, &files, Some(version)).await
 }
 
 async fn purge_files(tree: &Tree, files: &[FileId], only: Option<Version>) -> Result<usize> {
@@ -81,11 +97,17 @@ async fn purge_page(tx: &mut TreeTx, files: &[FileId], only: Option<Version>) ->
             tx.counters.floor = old.version;
             tx.counters.floor_at = old.at;
         }
+        // Only the purge of a single version can leave earlier ones behind.
+        if only.is_some() && old.kind != Kind::Kept {
+            db::versions::end_before(tx, &old).await?;
+        }
         contents.push(old.content);
         affected.push(old.file);
     }
 
-    db::trash::remove_purged(tx, &affected).await?;
+    while !affected.is_empty() {
+        affected = db::trash::remove_purged(tx, &affected).await?;
+    }
     dedup::remove_contents(tx, &contents).await?;
     tx.advance_cursor();
     Ok(versions.len())

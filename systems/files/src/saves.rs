@@ -46,8 +46,9 @@ pub(crate) async fn after_move(tx: &mut TreeTx, source: &Entry, to: &FilePath) -
         return Ok(());
     }
 
-    if let Some(original) = db::trash::latest(tx, to).await?
+    if let Some(original) = db::trash::latest_locked(tx, to).await?
         && original.kind == Kind::File
+        && !original.is_in_deleted_folder
         && let Some(deletion) = db::versions::latest(tx, original.file).await?
         && is_recent(tx, deletion.at)
         && !db::versions::was_used_since(tx, to, deletion.version).await?

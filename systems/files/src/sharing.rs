@@ -4,6 +4,9 @@
 //! So when a WebDAV client removes a shared file, its link is suspended for a minute, and resumes
 //! if a WebDAV client puts a file at that path. Nothing else is a save. A link ends immediately if
 //! the page or the JSON API takes either step, or if a folder around the file is deleted or moved.
+//!
+//! A user who restores something does not choose where it goes, and may not remember what it is. So
+//! a restore needs a confirmation to show a link anything that the link has not shown before.
 
 use common::accounts::random_token;
 use common::time;
@@ -18,6 +21,13 @@ use crate::path::FilePath;
 use crate::saves::SAVE_TIME;
 
 const MAX_LINKS: usize = 1000;
+
+/// Whether a restore may show a link something that the link has not shown before.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Publish {
+    Confirmed,
+    Refused,
+}
 
 /// Returns the share link for a path, and creates the link if necessary.
 pub(crate) async fn share(tx: &mut TreeTx, path: &FilePath) -> Result<Share> {
@@ -44,6 +54,25 @@ pub(crate) async fn revoke(tx: &mut TreeTx, path: &FilePath) -> Result<()> {
         return Err(Error::NotFound);
     }
     tx.advance_cursor();
+    Ok(())
+}
+
+/// Checks what the links would show if these entries were restored at their paths.
+pub(crate) async fn check_restore(
+    tx: &mut TreeTx,
+    entries: &[Entry],
+    publish: Publish,
+) -> Result<()> {
+    if publish == Publish::Confirmed {
+        return Ok(());
+    }
+
+    for (path, since) in db::shares::origins(tx).await? {
+        let reached: Vec<_> = entries.iter().filter(|entry| path.contains(&entry.path)).collect();
+        if !reached.is_empty() && !db::shares::has_shown(tx, &path, since, &reached).await? {
+            return Err(Error::WouldPublish(path));
+        }
+    }
     Ok(())
 }
 

@@ -4,15 +4,13 @@
 //! All checks, including the quota check, run before the first change. Otherwise, a user could keep
 //! the database busy with large changes that are rolled back and therefore use up no quota.
 
-use http::StatusCode;
-
 use crate::db::files::Extent;
 use crate::db::{self, TreeTx};
 use crate::entry::Entry;
 use crate::error::{Error, Result};
 use crate::locking::{self, Access};
 use crate::path::{FilePath, MAX_PATH};
-use crate::{files, quota, saves, sharing};
+use crate::{files, quota, saves, sharing, trash};
 
 /// The maximum number of entries in a subtree that is copied, moved, deleted, or restored. Each of
 /// these operations is one transaction, and with SQLite, all other writes have to wait for it.
@@ -105,7 +103,7 @@ pub(crate) async fn transfer(
     if transfer == Transfer::Move {
         source_deletion = Some(Deletion::plan(tx, source).await?);
         if source.is_folder() {
-            check_trash_can_follow(tx, &source.path, to).await?;
+            trash::check_can_follow(tx, source.file, &source.path, to).await?;
         }
     }
 
@@ -122,6 +120,10 @@ pub(crate) async fn transfer(
     if is_shallow {
         let folder = files::add_folder(tx, to).await?;
         return files::set_properties(tx, &folder, &source.properties).await;
+    }
+
+    if transfer == Transfer::Move && source.is_folder() {
+        db::trash::follow_folder(tx, source.file, &source.path, to).await?;
     }
 
     quota::overdraw(tx, cost);
@@ -142,26 +144,11 @@ async fn move_history(
     occupant: Option<&Entry>,
 ) -> Result<()> {
     match occupant {
-        _ if source.is_folder() => db::trash::follow_folder(tx, &source.path, to).await?,
-        Some(old) if old.is_folder() => {}
+        Some(old) if old.is_folder() || source.is_folder() => {}
         Some(old) => db::versions::reassign(tx, source.file, old.file).await?,
         None => saves::after_move(tx, source, to).await?,
     }
     Ok(())
-}
-
-/// Applies the limits of a move to what has been deleted from the folder at `path`.
-async fn check_trash_can_follow(tx: &mut TreeTx, path: &FilePath, to: &FilePath) -> Result<()> {
-    let (entries, longest_path) = db::trash::measure(tx, path, to, MAX_ENTRIES + 1).await?;
-    if entries <= MAX_ENTRIES && longest_path <= MAX_PATH {
-        return Ok(());
-    }
-
-    let detail = format!(
-        "The deleted files of this folder move with it, but there are more than {MAX_ENTRIES}, \
-         or one would get a path of more than {MAX_PATH} bytes. Purge its old versions first."
-    );
-    Err(Error::other(StatusCode::PAYLOAD_TOO_LARGE, "too-large", &detail))
 }
 
 pub(crate) fn check_count(entries: usize) -> Result<()> {

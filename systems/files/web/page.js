@@ -10,12 +10,15 @@ const REFRESH_DELAY_MS = 200;
 const RECONNECT_DELAY_MS = 1000;
 // Long enough to read that the server cannot be reached.
 const ERROR_READING_MS = 3000;
+const PUBLISH_QUESTION =
+  "This goes to a shared place, where anyone with the link can read it. That link has not " +
+  "shown it before. Restore it anyway?";
 
 // The folder on the screen: the result of `loadFolder`, the user's share links in `shares`, and the
-// `versions` of the `historyPath`.
+// `versions` of the `subject`, which is the selected entry or else the folder.
 let shown = { folder: "", entries: [], shares: [] };
-// The path whose history the user has selected. If it is `null`, the folder's history is shown.
-let selectedPath = null;
+// The `id` and the `path` of the entry whose history the user has selected, or `null`.
+let selected = null;
 // How many pages to load. The buttons "Show more" and "Show older" each add one.
 let folderPages = 1;
 let historyPages = 1;
@@ -84,17 +87,36 @@ async function loadCurrentFolder() {
   return loadFolder(folderFromUrl());
 }
 
-// Returns the versions of the file at a path, or of a folder and everything in it, newest first.
-async function loadHistory(path) {
+// A selected entry is named by its id, because it may move, and another one may take its path.
+/** @type {(subject: { id?: number, path: string }, query?: object) => string} */
+function historyUrl({ id, path }, query = {}) {
+  if (id === undefined) return `/versions${encodePath(path)}?${new URLSearchParams(query)}`;
+  return `/versions?${new URLSearchParams({ id, ...query })}`;
+}
+
+// Returns the versions of a file, or of a folder and everything in it, newest first.
+async function loadVersions(subject) {
   const versions = [];
   for (let page = 0; page < historyPages; page++) {
-    const limit = versions.at(-1)?.version;
-    const query = limit ? `?before=${limit}` : "";
-    const pageVersions = await requestJson("GET", `/versions${encodePath(path)}${query}`);
+    const before = versions.at(-1)?.version;
+    const pageVersions = await requestJson("GET", historyUrl(subject, before && { before }));
     versions.push(...pageVersions);
     if (pageVersions.length !== HISTORY_PAGE_SIZE) break;
   }
   return versions;
+}
+
+// Returns the `subject` and the `versions` of the history: those of the selected entry, unless it
+// is gone for good, and otherwise those of the folder.
+async function loadHistory(folder) {
+  const subject = selected;
+  const versions = subject ? await loadVersions(subject) : [];
+  if (versions.length === 0) {
+    return { subject: { path: folder }, versions: await loadVersions({ path: folder }) };
+  }
+
+  subject.path = versions.find(({ id }) => id === subject.id)?.current_path ?? subject.path;
+  return { subject, versions };
 }
 
 // Loads and shows the current state, and returns the cursor for asking about later changes.
@@ -103,9 +125,8 @@ async function refresh() {
   const refreshId = latestRefreshId;
 
   const listing = await loadCurrentFolder();
-  const historyPath = selectedPath ?? listing.folder;
-  const [versions, shares, uploads] = await Promise.all([
-    loadHistory(historyPath),
+  const [{ subject, versions }, shares, uploads] = await Promise.all([
+    loadHistory(listing.folder),
     requestJson("GET", "/shares"),
     requestJson("GET", "/uploads"),
     closeObsoleteNotice(),
@@ -114,10 +135,10 @@ async function refresh() {
   // Refreshes can overlap, and a slow one must not overwrite the result of a newer one.
   if (refreshId > shownRefreshId) {
     shownRefreshId = refreshId;
-    shown = { ...listing, shares, versions, historyPath };
+    shown = { ...listing, shares, versions, subject };
     showFolder(shown);
     showAbandonedUploads(uploads);
-    showHistory(versions, historyPath);
+    showHistory(versions, subject);
     showUndoWarning();
     clearNetworkErrors();
   }
@@ -252,7 +273,8 @@ function renderEntryRow({ path, kind, size, modified }, share) {
 
 function renderEntryActions(path, isShared) {
   const openHistory = async () => {
-    await selectHistory(path);
+    const { id } = shown.entries.find((entry) => entry.path === path);
+    await selectHistory({ id, path });
     document.querySelector("aside").scrollIntoView({ block: "nearest" });
   };
   const toggleShare = () =>
@@ -344,7 +366,7 @@ async function deleteEntry(path) {
   showUndoNotice(`Deleted ${nameOf(path)}.`, {
     hadShares,
     returnsTo: parentOf(path),
-    undo: () => requestAndRefresh("POST", versionsUrl),
+    undo: () => restore(path),
     canUndo: async () => {
       const [newest] = await requestJson("GET", versionsUrl);
       return newest?.path === path && newest.kind === "deleted" && newest.is_latest;
@@ -378,7 +400,9 @@ function focusEntryButton(path, text) {
 function showUndoNotice(text, action) {
   const undoAndClose = async () => {
     const endsLinks = undoEndsLinks(action);
-    await action.undo();
+    const isCanceled = (await action.undo()) === false;
+    if (isCanceled) return;
+
     closeNotice(action);
     if (endsLinks) showNotice({}, `Moved ${nameOf(action.movedTo)} back. Its links have ended.`);
   };
@@ -426,19 +450,19 @@ async function closeObsoleteNotice() {
 
 // The history
 
-function selectHistory(path) {
-  selectedPath = path;
+function selectHistory(entry) {
+  selected = entry;
   historyPages = 1;
   return refresh();
 }
 
-function showHistory(versions, historyPath) {
+function showHistory(versions, { id, path: historyPath }) {
   const title = historyPath ? `History of ${nameOf(historyPath)}` : "History";
   const rows = summarizeVersions(versions).map((change) => renderHistoryRow(change, historyPath));
   replaceRowsIfChanged(document.querySelector("aside ol"), rows);
   document.querySelector("aside h2").textContent = title;
 
-  $("all").hidden = !selectedPath;
+  $("all").hidden = id === undefined;
   $("older").hidden = versions.length < HISTORY_PAGE_SIZE * historyPages;
   $("purge").hidden = versions.length === 0;
 }
@@ -476,10 +500,10 @@ function renderHistoryRow(change, historyPath) {
     [text, formatTime(change.at), ...describePlace(change)].join(" · "),
   );
 
-  // The name links to the path's own history, because a deleted folder has no "History" button.
+  // The name links to the entry's own history, because a deleted folder has no "History" button.
   const openHistory = withErrorMessage((event) => {
     event.preventDefault();
-    return selectHistory(change.current_path);
+    return selectHistory({ id: change.id, path: change.current_path });
   });
   const name = element("a", { href: "#", onclick: openHistory }, change.path.slice(1));
 
@@ -492,7 +516,7 @@ function renderHistoryRow(change, historyPath) {
 
   // Rows of different versions can look the same. The key makes them differ, or else
   // `replaceRowsIfChanged` could keep an old row, whose buttons would restore the wrong version.
-  return withKey(`${historyPath}:${change.version}`, row);
+  return withKey(`${historyPath}:${change.id}:${change.version}`, row);
 }
 
 // Returns the text for a change, and the class that gives its row a color.
@@ -509,14 +533,9 @@ function describeChange({ path, kind, size, includesContent, moved_from, moved_t
   return descriptions[kind];
 }
 
-// Returns notes on where a restore would take effect, unless that is obvious.
-function describePlace({ path, current_path, kind, is_latest }) {
-  const notes = [];
-  if (current_path !== path) notes.push(`now ${current_path.slice(1)}`);
-
-  const isStillDeleted = kind === "deleted" && is_latest;
-  if (isStillDeleted && findShareAround(current_path)) notes.push("restores to a shared place");
-  return notes;
+// Returns a note on where a restore would take effect, unless that is obvious.
+function describePlace({ path, current_path }) {
+  return current_path === path ? [] : [`now ${current_path.slice(1)}`];
 }
 
 function describeMove(path, direction, otherPath) {
@@ -525,19 +544,17 @@ function describeMove(path, direction, otherPath) {
 }
 
 function renderHistoryActions({ current_path: path, kind, version, is_latest }, historyPath) {
-  const restore = (target) =>
-    requestAndRefresh("POST", `/versions${encodePath(target)}?version=${version}`);
   const isStillDeleted = kind === "deleted" && is_latest;
   const isOldFileVersion = kind === "file" && !is_latest;
 
   const actions = [];
   if (isStillDeleted || isOldFileVersion) {
-    actions.push(renderButton("Restore", () => restore(path)));
+    actions.push(renderButton("Restore", () => restore(path, { version })));
   }
 
   // Some clients delete a folder one file at a time, so offer to restore the whole folder at once.
   if (isStillDeleted && historyPath && historyPath !== path) {
-    const button = renderButton("Restore all", () => restore(historyPath));
+    const button = renderButton("Restore all", () => restore(historyPath, { version }));
     button.title = `Brings back everything that ${nameOf(historyPath)} had before this deletion`;
     actions.push(button);
   }
@@ -549,13 +566,32 @@ function renderHistoryActions({ current_path: path, kind, version, is_latest }, 
   return actions;
 }
 
+// Restores an entry, and asks first if that would show a link something new. Returns `false` if the
+// user declines.
+/** @type {(path: string, query?: { version?: number, publish?: boolean }) => Promise<boolean>} */
+async function restore(path, query = {}) {
+  let restored;
+  try {
+    restored = await requestJson("POST", historyUrl({ path }, query));
+  } catch (error) {
+    if (!error.type?.endsWith("files:would-publish")) throw error;
+    return confirm(PUBLISH_QUESTION) && restore(path, { ...query, publish: true });
+  }
+
+  await refresh();
+  if (restored.path !== path) {
+    showNotice({}, `Restored as ${restored.path.slice(1)}, because the name is taken.`);
+  }
+  return true;
+}
+
 async function purgeHistory() {
-  const path = shown.historyPath;
-  const name = nameOf(path) || "all folders";
+  const { subject } = shown;
+  const name = nameOf(subject.path) || "all folders";
   const question = `Remove all old versions and deleted files of ${name}? This cannot be undone.`;
   if (!confirm(question)) return;
 
-  await requestAndRefresh("DELETE", `/versions${encodePath(path)}`);
+  await requestAndRefresh("DELETE", historyUrl(subject));
 }
 
 // Choosing files to upload

@@ -229,6 +229,87 @@ async function aFolderIsPurgedWithWhatWasMovedIntoIt() {
   assert.equal(await countVersionsAt("/Drawer/letter.txt"), 0);
 }
 
+async function aRestoreAsksBeforeItPublishes() {
+  await webdav("MKCOL", "/Tax");
+  await webdav("PUT", "/Tax/return.txt", "private");
+  await page.goto(`${url}/#/Tax`);
+  await press(entry("return.txt"), "Delete");
+  await notice.getByText("Deleted return.txt.").waitFor();
+  await page.getByRole("link", { name: "My files" }).click();
+  const link = await share("Tax");
+
+  const answer = async (choice) => {
+    const question = await page.waitForEvent("dialog");
+    assert.match(question.message(), /anyone with the link/);
+    await question[choice]();
+  };
+  await Promise.all([answer("dismiss"), press(notice, "Undo")]);
+  await Promise.all([answer("dismiss"), press(historyRows.first(), "Restore")]);
+  assert(await notice.isVisible());
+  assert.equal(await visit(`${link}/return.txt`), 404);
+
+  await Promise.all([answer("accept"), press(notice, "Undo")]);
+  await notice.waitFor({ state: "hidden" });
+  assert.equal(await visit(`${link}/return.txt`), 200);
+}
+
+async function aDeletedFolderReturnsBesideItsNamesake() {
+  await webdav("MKCOL", "/Work");
+  await webdav("PUT", "/Work/contract.txt", "private");
+  await webdav("DELETE", "/Work");
+  await webdav("MKCOL", "/Work");
+  await purge("Work");
+  const link = await share("Work");
+
+  await press(historyRows.filter({ hasText: "Workdeleted with its content" }), "Restore");
+  await notice.getByText("Restored as Work (conflict 1)").waitFor();
+  assert.equal(await contentOf("/Work (conflict 1)/contract.txt"), "private");
+  assert.equal(await visit(`${link}/contract.txt`), 404);
+  await press(notice, "Close");
+}
+
+async function theHistoryStaysWithTheChosenFile() {
+  await uploadTwice("/menu.txt");
+  await webdav("DELETE", "/menu.txt");
+  await webdav("PUT", "/menu.txt", "new");
+  await historyRows.filter({ hasText: "menu.txtdeleted" }).getByRole("link").click();
+  await page.getByText("History of menu.txt").waitFor();
+  await historyRows.filter({ hasText: "10 B" }).waitFor();
+  assert.equal(await historyRows.count(), 3);
+
+  page.once("dialog", (question) => question.accept());
+  await press(page, "Purge old versions");
+  await page.getByText("History of menu.txt").waitFor({ state: "hidden" });
+  assert.equal(await countVersionsAt("/menu.txt"), 1);
+
+  await press(entry("menu.txt"), "History");
+  await rename("menu.txt", "dishes.txt");
+  await page.getByText("History of dishes.txt").waitFor();
+  assert.equal(await historyRows.count(), 2);
+  await press(page, "Show all");
+}
+
+async function largeTextKeepsTheHeadingWhole() {
+  await upload("large.txt", "text");
+  const size = page.viewportSize();
+  await page.setViewportSize({ width: 360, height: 760 });
+  const style = await page.evaluateHandle(() => {
+    const sheet = new CSSStyleSheet();
+    sheet.replaceSync("#uploads * { font-size: 22px !important }");
+    document.adoptedStyleSheets = [sheet];
+    return sheet;
+  });
+
+  const lines = await page.getByRole("heading", { name: "Uploads" }).evaluate((heading) => {
+    const text = document.createRange();
+    text.selectNodeContents(heading);
+    return text.getClientRects().length;
+  });
+  assert.equal(lines, 1);
+  await style.evaluate((sheet) => sheet.replaceSync(""));
+  await page.setViewportSize(size);
+}
+
 async function undoMentionsALaterLink() {
   await webdav("MKCOL", "/Outbox");
   await webdav("PUT", "/flyer.txt", "text");
@@ -328,6 +409,10 @@ const scenes = [
   aPurgeSparesAFormerNamesake,
   aMovedFileIsRestoredWhereItIs,
   aFolderIsPurgedWithWhatWasMovedIntoIt,
+  aRestoreAsksBeforeItPublishes,
+  aDeletedFolderReturnsBesideItsNamesake,
+  theHistoryStaysWithTheChosenFile,
+  largeTextKeepsTheHeadingWhole,
   undoMentionsALaterLink,
   numbersInNamesAreSortedByValue,
   undoDisappearsAfterARestore,

@@ -11,7 +11,6 @@ use http::{HeaderMap, Method, StatusCode};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::versions::VersionQuery;
 use crate::entry::{Entry, Kind};
 use crate::error::{Error, Result};
 use crate::ids::Version;
@@ -47,6 +46,12 @@ impl Since {
     fn cursor(&self, tree: &Tree) -> Result<Option<Cursor>> {
         self.since.as_ref().map(|cursor| Cursor::parse(&tree.app, cursor)).transpose()
     }
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct VersionQuery {
+    version: Option<Version>,
 }
 
 pub(super) async fn list(

@@ -2,8 +2,9 @@
 
 use common::db::{self, Db, sql};
 
+use super::trash::Trashed;
 use super::{Result, TreeTx};
-use crate::entry::{Entry, HistoryItem};
+use crate::entry::{Entry, HistoryItem, Kind};
 use crate::ids::{FileId, Owner, Version};
 use crate::path::FilePath;
 use crate::quota::{PATH_STEP, ROW};
@@ -11,20 +12,26 @@ use crate::quota::{PATH_STEP, ROW};
 /// The maximum number of versions that [`before`] and [`purgeable`] return.
 const PAGE: usize = 100;
 
-/// The files and folders whose versions make up the history of a path.
-pub(crate) enum Scope<'a> {
-    /// The file at this path, without the deleted files that once had its name.
-    File(&'a FilePath, FileId),
-    /// The folder at this path, or else the deleted entries with this path, and everything below.
-    Subtree(&'a FilePath),
+/// The file or folder whose history is meant. A folder's history includes that of its content,
+/// deleted or not, but nothing of other entries that have had the same path.
+pub(crate) struct Scope {
+    pub(crate) file: FileId,
+    /// Where it is now, or where it would be restored.
+    pub(crate) path: FilePath,
+    /// `File` or `Folder` if it exists, and `Deleted` otherwise.
+    pub(crate) kind: Kind,
 }
 
-/// Expands to an SQL condition that matches the rows of `trash` in a [`Scope::Subtree`], among
-/// those at or below `:path`.
-macro_rules! is_in_scope {
-    () => {
-        " (path <> :path or not exists(select 1 from files where owner = :owner and path = :path)) "
-    };
+impl From<Entry> for Scope {
+    fn from(Entry { file, path, kind, .. }: Entry) -> Self {
+        Self { file, path, kind }
+    }
+}
+
+impl From<Trashed> for Scope {
+    fn from(Trashed { file, path, .. }: Trashed) -> Self {
+        Self { file, path, kind: Kind::Deleted }
+    }
 }
 
 /// Expands to the path that the file with this id has now, or at which it would be restored.
@@ -73,13 +80,13 @@ macro_rules! select_items {
 pub(crate) async fn before(
     db: &Db,
     owner: &Owner,
-    scope: &Scope<'_>,
+    Scope { file, path, kind }: &Scope,
     version: Version,
 ) -> Result<Vec<HistoryItem>> {
-    let select = match *scope {
+    let select = match kind {
         // Leave out the deletion records of the paths that the file has left. They are newer than
         // its version at the next path, so the file would look deleted.
-        Scope::File(path, file) => sql!(
+        Kind::File => sql!(
             select_items!(
                 "file = :file and seq < :version and (kind <> 'deleted' or path = :path
                      or path = (select path from versions as earlier
@@ -90,21 +97,22 @@ pub(crate) async fn before(
             path,
             file
         ),
-        Scope::Subtree(path) if path.is_root() => sql!(select_items!("seq < :version")),
+        _ if path.is_root() => sql!(select_items!("seq < :version")),
         // `+ 0` keeps the database from walking through all of the owner's versions in order.
-        Scope::Subtree(path) => sql!(
+        _ => sql!(
             select_items!(
                 "seq in array(select seq from versions
                      where owner = :owner and seq + 0 < :version and file in array(
-                         select file from files where",
+                         select :folder
+                         union all select file from files where :is_present = 1 and",
                 subtree!(),
-                "union all select file from trash where",
-                subtree!(),
-                "and",
-                is_in_scope!(),
-                ") order by seq + 0 desc limit :page)"
+                "union all select file from (",
+                deleted_content!(),
+                ") as deleted) order by seq + 0 desc limit :page)"
             ),
-            path
+            path,
+            folder = file,
+            is_present = *kind != Kind::Deleted
         ),
     };
     db.all(select.bind("owner", owner).bind("version", &version).bind("page", &PAGE)).await
@@ -117,9 +125,9 @@ pub(crate) async fn current_path(db: &Db, owner: &Owner, file: FileId) -> Result
     Ok(Some(path).filter(|path| !path.is_root()))
 }
 
-/// Returns a page of the files and folders in a [`Scope::Subtree`], which begins after the last
+/// Returns a page of the entries at or below `path`, deleted or not, which begins after the last
 /// item of the previous page.
-pub(crate) async fn members(
+pub(crate) async fn entries_below(
     db: &Db,
     owner: &Owner,
     path: &FilePath,
@@ -133,9 +141,7 @@ pub(crate) async fn members(
              union all
              select path, file from (select path, file from trash where",
             subtree!(":first"),
-            "and (path > :first or file > :after) and",
-            is_in_scope!(),
-            "order by path, file limit :page) as deleted
+            "and (path > :first or file > :after) order by path, file limit :page) as deleted
              order by path, file limit :page"
         ),
         owner,
@@ -147,8 +153,36 @@ pub(crate) async fn members(
     .await
 }
 
-/// Returns a page of the versions of `files` that are not current. Each version comes with a flag
-/// that says whether it has more than `many` chunks.
+/// Returns those of `files` that are in `scope`. They must all be at or below its path.
+pub(crate) async fn members(
+    db: &Db,
+    owner: &Owner,
+    Scope { file, path, kind }: &Scope,
+    files: impl Iterator<Item = FileId>,
+) -> Result<Vec<FileId>> {
+    // The way up from each entry ends at an entry that exists, or at a deleted one with this path.
+    db.all(sql!(
+        "with recursive candidates(member, file) as (values :rows),
+         above(member, file) as (
+             select member, file from candidates
+             union all
+             select member, (select folder from trash
+                 where owner = :owner and file = above.file and path <> :path)
+             from above where file is not null)
+         select member from above
+         where file = :file or :is_present = 1 and file is not null
+             and (select file from trash where owner = :owner and file = above.file) is null",
+        owner,
+        file,
+        path,
+        is_present = *kind != Kind::Deleted,
+        rows = db::rows(files.map(|file| (file, file)))
+    ))
+    .await
+}
+
+/// Returns a page of the versions of `files` that are not current, with each file's oldest first.
+/// Each version comes with a flag that says whether it has more than `many` chunks.
 pub(crate) async fn purgeable(
     tx: &mut TreeTx,
     files: &[FileId],
@@ -162,7 +196,7 @@ pub(crate) async fn purgeable(
          from versions where owner = :owner and file in :files and seq + 0 = coalesce(:only, seq)
              and seq <> coalesce(
                  (select seq from files where owner = :owner and path = versions.path), 0)
-         limit :page",
+         order by file, seq limit :page",
         files = db::list(files),
         many,
         only,
@@ -173,6 +207,7 @@ pub(crate) async fn purgeable(
 
 /// A folder at an earlier time.
 pub(crate) struct PastFolder<'a> {
+    pub(crate) folder: FileId,
     /// The path that the folder has now, or at which it would be restored.
     pub(crate) path: &'a FilePath,
     /// The path that the folder had at that time.
@@ -183,16 +218,23 @@ pub(crate) struct PastFolder<'a> {
     pub(crate) is_undo: bool,
 }
 
-/// Expands to the `from` and `where` clauses for the deleted entries that a [`PastFolder`] had, and
-/// whose paths are unoccupied. `trashed` is the row of the entry, and `old` its version of that
-/// time. An entry that only passed through the folder later is not among them, and neither is the
-/// content of another folder whose name it has taken.
-macro_rules! from_missing {
-    ($first:literal) => {
+/// Returns up to `limit` of the deleted entries that a folder had, as their versions of that time,
+/// with the bytes of quota that restoring each would take. Folders come before their content. Of
+/// several entries with the same path, the one that was deleted first comes first.
+///
+/// An entry that only passed through the folder later is not among them, and neither is a file
+/// whose name another entry of its folder has taken.
+pub(crate) async fn missing(
+    tx: &mut TreeTx,
+    &PastFolder { folder, path, former_path, as_of, is_undo }: &PastFolder<'_>,
+    limit: usize,
+) -> Result<Vec<(Version, u64)>> {
+    tx.all(sql!(
         concat!(
-            " from (select * from trash where",
-            subtree!($first),
-            "and as_of >= :as_of) as trashed cross join versions as old
+            "select old.seq, (1 + octet_length(trashed.path) / :step) * :row
+             from (select * from trash where owner = :owner and as_of >= :as_of and file in array(",
+            deleted_content!(),
+            ")) as trashed cross join versions as old
              where old.owner = :owner and old.seq = (select seq from versions
                      where owner = :owner and file = trashed.file and seq <= :as_of
                          and kind in ('file', 'folder')
@@ -201,28 +243,15 @@ macro_rules! from_missing {
                      where owner = :owner and file = trashed.file and seq > old.seq
                          and seq <= :as_of and kind = 'deleted' and path = old.path
                      limit 1) is null
-                 and (select seq from files where owner = :owner and path = trashed.path) is null
+                 and (trashed.kind = 'folder'
+                     or (select seq from files where owner = :owner and path = trashed.path) is null
+                     or (select file from trash
+                         where owner = :owner and file = trashed.folder) is not null)
                  and (:is_undo = 1 and trashed.as_of = :as_of
-                     or strpos(old.path || '/', :former_path || '/') = 1) "
-        )
-    };
-}
-
-/// Returns the number of entries that [`missing`] would return, up to `limit`, and how many bytes
-/// of quota their rows would take if they were restored.
-pub(crate) async fn measure_missing(
-    tx: &mut TreeTx,
-    &PastFolder { path, former_path, as_of, is_undo }: &PastFolder<'_>,
-    limit: usize,
-) -> Result<(usize, u64)> {
-    tx.one(sql!(
-        concat!(
-            "select count(*),
-                 cast(coalesce(sum(1 + octet_length(path) / :step), 0) * :row as bigint)
-             from (select trashed.path",
-            from_missing!(":path"),
-            "limit :limit) as missing"
+                     or strpos(old.path || '/', :former_path || '/') = 1)
+             order by trashed.path, trashed.as_of limit :limit"
         ),
+        folder,
         path,
         former_path,
         as_of,
@@ -230,32 +259,6 @@ pub(crate) async fn measure_missing(
         limit,
         step = PATH_STEP,
         row = ROW
-    ))
-    .await
-}
-
-/// Returns a page of the deleted entries that a folder had, with the paths at which they would be
-/// restored. Folders come before their content. Of several entries with the same path, the one that
-/// was deleted first comes first.
-pub(crate) async fn missing(
-    tx: &mut TreeTx,
-    &PastFolder { path, former_path, as_of, is_undo }: &PastFolder<'_>,
-    after: Option<&FilePath>,
-) -> Result<Vec<Entry>> {
-    tx.all(sql!(
-        concat!(
-            "select old.seq as version, old.file, trashed.path, old.kind, old.content, old.size,
-                 old.modified, old.at, '[]' as properties",
-            from_missing!(":first"),
-            "and trashed.path <> coalesce(:after, '')
-             order by trashed.path, trashed.as_of limit 1000"
-        ),
-        path,
-        former_path,
-        as_of,
-        is_undo,
-        after,
-        first = after.unwrap_or(path)
     ))
     .await
 }

@@ -6,7 +6,8 @@ use std::time::Duration;
 use common::db::{self, Db, sql};
 
 use super::{Result, TreeTx};
-use crate::ids::{LinkToken, Owner};
+use crate::entry::Entry;
+use crate::ids::{FileId, LinkToken, Owner, Version};
 use crate::path::FilePath;
 
 pub(crate) struct Share {
@@ -45,12 +46,53 @@ pub(crate) async fn upsert(tx: &mut TreeTx, path: &FilePath, token: &LinkToken) 
     .await?;
 
     tx.one(sql!(
-        "insert into shares(owner, path, token) values (:owner, :path, :token)
+        "insert into shares(owner, path, token, since) values (:owner, :path, :token, :since)
          on conflict(owner, path) do update set token = shares.token returning path, token",
         path,
-        token
+        token,
+        since = tx.counters.latest
     ))
     .await
+}
+
+/// Returns the path of each active link, and the latest version when that link was created.
+pub(crate) async fn origins(tx: &mut TreeTx) -> Result<Vec<(FilePath, Version)>> {
+    tx.all(sql!("select path, since from shares where owner = :owner and ends is null")).await
+}
+
+/// Returns whether a link, which has been at `path` after the version `since`, has shown each entry
+/// before. It must have reached a deleted entry when that was deleted, and a file while it had this
+/// content. A version lasts until the file's next one at the same path.
+pub(crate) async fn has_shown(
+    tx: &mut TreeTx,
+    path: &FilePath,
+    since: Version,
+    entries: &[&Entry],
+) -> Result<bool> {
+    // `|| ''` keeps the database from walking through all files that have the same content.
+    let select = sql!(
+        "with restored(file, content) as (values :rows)
+         select file from restored
+         where (select (select count(*) from versions
+                     where owner = :owner and file = restored.file and seq > :since
+                         and kind = 'deleted' and as_of = trash.as_of
+                         and strpos(path || '/', :path || '/') = 1)
+                 from trash where owner = :owner and file = restored.file) = 0
+             or content <> '' and (select seq from versions as shown
+                 where owner = :owner and file = restored.file and content || '' = restored.content
+                     and strpos(path || '/', :path || '/') = 1
+                     and (ended is null or ended > :since)
+                     and (select seq from versions
+                         where owner = :owner and file = shown.file and path = shown.path
+                             and seq > shown.seq and seq <= :since and kind <> 'kept'
+                         limit 1) is null
+                 limit 1) is null
+         limit 1",
+        path,
+        since,
+        rows = db::rows(entries.iter().map(|entry| (entry.file, &entry.content)))
+    );
+    Ok(tx.optional::<FileId>(select).await?.is_none())
 }
 
 pub(crate) async fn count(tx: &mut TreeTx) -> Result<usize> {

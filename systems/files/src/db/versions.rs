@@ -34,6 +34,15 @@ fn select(owner: &Owner, version: Version) -> db::Sql {
     sql!(text, owner, version)
 }
 
+pub(crate) async fn get_all(tx: &mut TreeTx, versions: &[Version]) -> Result<Vec<Entry>> {
+    let select = concat!(
+        "select",
+        version_columns!(),
+        "from versions where owner = :owner and seq in :versions"
+    );
+    tx.all(sql!(select, versions = db::list(versions))).await
+}
+
 /// Returns the number and the time of the newest remaining version up to `version`. The newest
 /// purged deletion record counts as remaining.
 pub(crate) async fn newest_up_to(
@@ -193,6 +202,21 @@ pub(crate) async fn delete(tx: &mut TreeTx, versions: &[Version]) -> Result<Vec<
         versions = db::list(versions)
     ))
     .await
+}
+
+/// Notes in the earlier versions at the path of a `purged` one that they had ended by then.
+/// Otherwise, the last of them would seem to have lasted until the next version that remains.
+pub(crate) async fn end_before(tx: &mut TreeTx, purged: &Entry) -> Result<()> {
+    let Entry { file, path, version, .. } = purged;
+    let update = sql!(
+        "update versions set ended = :version
+         where owner = :owner and file = :file and seq < :version and path = :path
+             and (ended is null or ended > :version)",
+        file,
+        path,
+        version
+    );
+    tx.execute(update).await.map(drop)
 }
 
 /// Returns the versions that use a chunk.

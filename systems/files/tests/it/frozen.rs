@@ -33,3 +33,13 @@ async fn a_sqlite_store_keeps_each_files_versions() {
 async fn a_postgres_backup_keeps_each_files_versions() {
     check_store(FILES, "files/postgres-2").await;
 }
+
+#[tokio::test]
+async fn a_sqlite_store_keeps_namesakes_and_the_age_of_links() {
+    check_store(FILES, "files/sqlite-3").await;
+}
+
+#[tokio::test]
+async fn a_postgres_backup_keeps_namesakes_and_the_age_of_links() {
+    check_store(FILES, "files/postgres-3").await;
+}

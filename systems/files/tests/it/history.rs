@@ -48,6 +48,8 @@ async fn a_folder_deleted_file_by_file_is_restored_without_replacing_newer_files
     for path in ["/a/1", "/a/2", "/a/b/3", "/a/b", "/a/z", "/a"] {
         ada.ok(&format!("DELETE /dav{path}")).await;
     }
+    let first_deletion = &ada.json("GET /versions/a/1").await[0]["version"];
+    ada.ok("POST /versions/a").await;
     ada.save("/a/2", "new", None).await;
     ada.save("/a/z", "new", None).await;
     // Purge the version that created the folder `/a/b`, but keep the version of the file `/a/b/3`,
@@ -55,12 +57,12 @@ async fn a_folder_deleted_file_by_file_is_restored_without_replacing_newer_files
     let folder = &ada.json("GET /versions/a/b").await[3];
     ada.ok(&format!("DELETE /versions/a/b?version={}", folder["version"])).await;
 
-    let first_deletion = &ada.json("GET /versions/a/1").await[0]["version"];
     ada.ok(&format!("POST /versions/a?version={first_deletion}")).await;
     for (path, content) in [("/a/1", b"old"), ("/a/2", b"new"), ("/a/b/3", b"old")] {
         assert_eq!(ada.get(path).await, content);
     }
-    assert_eq!(ada.paths("/a").await, ["/a/1", "/a/2", "/a/b", "/a/z"]);
+    assert_eq!(ada.paths("/a").await, ["/a/1", "/a/2", "/a/b", "/a/z", "/a/z (conflict 1)"]);
+    assert_eq!(ada.get("/a/z (conflict 1)/4").await, b"old");
 }
 
 #[tokio::test]
@@ -80,11 +82,11 @@ async fn a_folder_with_several_pages_of_entries_is_restored_completely() {
     ada.ok("POST /versions/big").await;
     assert_eq!(ada.ok("PROPFIND /dav/big").await.matches("<D:response>").count(), 2101);
 
-    // Put a file where a large folder used to be. The restore has to skip that folder's 2,100
+    // Put a file where a large folder used to be. The restore has to rename that folder's 2,100
     // entries without running a query for each.
     ada.ok("MKCOL /dav/top").await;
     assert_eq!(ada.transfer("COPY", "/seed", "/top/big").await, 201);
-    ada.ok("DELETE /dav/top").await;
+    ada.ok("DELETE /dav/top/big").await;
     let deletion = &ada.json("GET /versions/top").await[0]["version"];
     ada.save("/top/big", "a file", None).await;
 
@@ -93,6 +95,8 @@ async fn a_folder_with_several_pages_of_entries_is_restored_completely() {
     ada.ok(&format!("POST /versions/top?version={deletion}")).await;
     assert!(ada.round_trips().await - before < 1000);
     assert_eq!(ada.get("/top/big").await, b"a file");
+    let listing = ada.ok("PROPFIND /dav/top/big (conflict 1)").await;
+    assert_eq!(listing.matches("<D:response>").count(), 2101);
 }
 
 #[tokio::test]

@@ -11,6 +11,8 @@ mod frozen;
 mod history;
 mod model;
 mod moves;
+mod namesakes;
+mod publishing;
 mod quota;
 mod saves;
 mod scale;

@@ -1,29 +1,40 @@
-//! Plays random operations against a plain model, in which each file has its own list of versions.
+//! Plays random operations against a plain model, in which each file has its own list of versions,
+//! and each folder has its own content, deleted or not.
 //!
 //! Each upload has another size, so the size of a version tells its content.
 
-use std::collections::BTreeSet;
+mod links;
+mod restores;
+
+use std::collections::{BTreeMap, BTreeSet};
 
 use common::db::sql;
 use fastrand::Rng;
 use serde_json::Value;
 use testing::{Data, is_long};
 
-use crate::support::{Device, Site, database, start, text};
+use self::links::Link;
+use crate::support::{Device, Site, database, start, text, undo_third_step};
 
 const SHARED: &str = "/shared";
+
+/// The number of kinds of operation, and of those among them that neither restore nor purge.
+const ACTIONS: u8 = 30;
+const PLAIN_ACTIONS: u8 = 19;
 
 /// The index of a node in the model. The root is 0.
 type Id = usize;
 
 /// A file or folder. It only knows its name and its folder, so it follows every move.
-#[derive(Default)]
+#[derive(Clone, Default)]
 struct Node {
     folder: Id,
     name: String,
     is_file: bool,
     /// The step in which it was deleted.
     deleted: Option<usize>,
+    /// The number of that deletion's record.
+    deletion: u64,
     is_purged: bool,
     /// The number and the size of each version, oldest first.
     versions: Vec<(u64, u64)>,
@@ -32,28 +43,31 @@ struct Node {
 struct Model {
     device: Device,
     random: Rng,
-    link: String,
+    links: Vec<Link>,
     nodes: Vec<Node>,
     step: usize,
+    /// The path and the size of each node that existed before a step, back to the last step that
+    /// purged or joined histories.
+    past: BTreeMap<usize, BTreeMap<Id, (String, u64)>>,
     /// The files that have got a version in this step, whose number only the server knows.
     written: Vec<(Id, u64)>,
 }
 
 #[tokio::test]
-async fn each_file_keeps_its_own_versions() {
+async fn each_file_and_folder_keeps_its_own_versions() {
     let (seeds, steps) = if is_long() { (0..24, 500) } else { (0..2, 150) };
     for seed in seeds {
         println!("seed {seed}");
         let site = Site::start(&[]);
         let mut model = Model::new(site.device("ada").await, seed).await;
         for _ in 0..steps {
-            model.act(24).await;
+            model.act(ACTIONS).await;
         }
     }
 }
 
-/// Plays all operations but restores and purges, removes what the second step of the schema adds,
-/// and checks that the step finds each file's versions again.
+/// Plays all operations but restores and purges, removes what the later steps of the schema add,
+/// and checks that they find each file's versions and each folder's content again.
 #[tokio::test]
 async fn the_migration_finds_the_file_of_each_version() {
     for seed in if is_long() { 100..116 } else { 100..102 } {
@@ -62,20 +76,22 @@ async fn the_migration_finds_the_file_of_each_version() {
         let nodes = [start(&data, &[])];
         let mut model = Model::new(Device::of(&nodes, "ada").await, seed).await;
         for _ in 0..if is_long() { 400 } else { 80 } {
-            model.act(17).await;
+            model.act(PLAIN_ACTIONS).await;
         }
 
         drop(nodes);
+        undo_third_step(&data).await;
         undo_second_step(&data).await;
         let nodes = [start(&data, &[])];
         model.device = Device::of(&nodes, "ada").await;
 
+        model.links.iter_mut().for_each(Link::forget);
         model.check("the migration").await;
-        for file in model.existing().into_iter().filter(|&id| model.nodes[id].is_file) {
-            model.check_history(file, "the migration").await;
+        for id in model.existing() {
+            model.check_history(id, "the migration").await;
         }
         for _ in 0..20 {
-            model.act(24).await;
+            model.act(ACTIONS).await;
         }
     }
 }
@@ -100,14 +116,16 @@ impl Model {
     async fn new(device: Device, seed: u64) -> Self {
         device.ok(&format!("MKCOL /dav{SHARED}")).await;
         let mut model = Self {
-            link: device.share(SHARED).await,
             device,
+            links: Vec::new(),
+            past: BTreeMap::new(),
             random: Rng::with_seed(seed),
             nodes: vec![Node::default()],
             step: 0,
             written: Vec::new(),
         };
-        model.add(SHARED, false);
+        let shared = model.add(SHARED, false);
+        model.toggle_link(shared).await;
         model
     }
 
@@ -121,25 +139,30 @@ impl Model {
         let any = self.random.usize(..self.nodes.len());
         let done = format!("step {}, action {action} on {target}, {entry:?}, {any}", self.step);
 
+        let state = self.existing().into_iter().map(|id| (id, (self.path(id), self.size(id))));
+        self.past.insert(self.step, state.collect());
+
         match (action, entry) {
             (0..4, _) | (_, None) => self.upload(&target).await,
             (4..7, _) => self.make_folder(&target).await,
-            (7..12, Some(entry)) => self.transfer("MOVE", entry, &target).await,
-            (12, Some(entry)) => self.transfer("COPY", entry, &target).await,
-            (13..15, Some(entry)) => {
-                self.device.ok(&format!("DELETE /dav{}", self.path(entry))).await;
-                self.delete(entry);
-            }
+            (7..11, Some(entry)) => self.transfer("MOVE", entry, &target).await,
+            (11, Some(entry)) => self.transfer("COPY", entry, &target).await,
+            (12..15, Some(entry)) => self.remove(entry, action == 14).await,
             (15..17, Some(entry)) => self.save_like_an_editor(entry).await,
-            (17..20, _) => self.restore_version().await,
-            (20..22, _) => self.undo_deletion().await,
-            (22, Some(entry)) => self.purge_version(entry).await,
+            (17..19, Some(entry)) => self.toggle_link(entry).await,
+            (19..22, _) => self.restore_version().await,
+            (22..24, _) => self.undo_deletion().await,
+            (24..27, _) => self.restore_deletion().await,
+            (27, Some(entry)) => self.purge_version(entry).await,
+            (28, Some(entry)) => self.purge(&self.path(entry)).await,
             _ => self.purge(&self.path(any)).await,
         }
 
         self.check(&done).await;
-        if let Some(file) = self.find(&target).filter(|&id| self.nodes[id].is_file) {
-            self.check_history(file, &done).await;
+        for path in [target, self.path(any)] {
+            if let Some(id) = self.named(&path) {
+                self.check_history(id, &done).await;
+            }
         }
     }
 
@@ -167,6 +190,17 @@ impl Model {
         }
     }
 
+    /// Deletes an entry, and perhaps gives its name to a new folder.
+    async fn remove(&mut self, entry: Id, is_reused: bool) {
+        let path = self.path(entry);
+        self.device.ok(&format!("DELETE /dav{path}")).await;
+        self.delete(entry);
+
+        if is_reused {
+            self.make_folder(&path).await;
+        }
+    }
+
     async fn transfer(&mut self, method: &str, source: Id, to: &str) {
         let from = self.path(source);
         if is_within(&from, to) || is_within(to, &from) {
@@ -182,6 +216,7 @@ impl Model {
                 let versions = std::mem::take(&mut self.nodes[source].versions);
                 self.nodes[old].versions.extend(versions);
                 self.nodes[source].is_purged = true;
+                self.past.clear();
             }
             return;
         }
@@ -198,6 +233,7 @@ impl Model {
             }
         }
         if method == "MOVE" {
+            self.end_links(source);
             self.place(source, to);
         }
     }
@@ -228,56 +264,18 @@ impl Model {
 
         let history = device.history().await;
         let numbers = history.iter().rev().filter_map(file_version).map(|(number, _)| number);
-        self.nodes[file].versions.extend(numbers.filter(|&number| number > newest).zip(sizes));
-    }
-
-    async fn restore_version(&mut self) {
-        let files: Vec<_> = self.all().filter(|&id| !self.nodes[id].versions.is_empty()).collect();
-        let Some(file) = self.random.choice(files) else { return };
-        let (version, size) = *self.random.choice(&self.nodes[file].versions).unwrap();
-        // Restoring the current content adds no version if the clock has not moved.
-        if self.nodes[file].deleted.is_none() && size == self.size(file) {
-            return;
+        for version in numbers.filter(|&number| number > newest).zip(sizes) {
+            self.nodes[file].versions.push(version);
+            self.note_shown();
         }
-
-        let line = format!("POST /versions{}?version={version}", self.path(file));
-        let status = self.device.status(&line).await;
-        let is_possible = self.nodes[file].deleted.is_none() || self.revive(file);
-        assert_eq!(status, if is_possible { 200 } else { 409 }, "{line}");
-        if is_possible {
-            self.written.push((file, size));
-        }
-    }
-
-    async fn undo_deletion(&mut self) {
-        let mut deleted: Vec<_> =
-            self.all().filter(|&id| self.nodes[id].deleted.is_some()).collect();
-        let Some(path) = self.random.choice(&deleted).map(|&id| self.path(id)) else { return };
-        if self.find(&path).is_some() {
-            return;
-        }
-
-        let at_path = deleted.iter().filter(|&&id| self.path(id) == path);
-        let step = at_path.map(|&id| self.nodes[id].deleted).max().unwrap();
-        deleted.retain(|&id| self.nodes[id].deleted == step && is_within(&self.path(id), &path));
-        deleted.sort_by_key(|&id| self.path(id));
-
-        let status = self.device.status(&format!("POST /versions{path}")).await;
-        for id in deleted {
-            if !self.revive(id) {
-                return assert_eq!(status, 409, "{path}");
-            }
-            if self.nodes[id].is_file {
-                self.written.push((id, self.size(id)));
-            }
-        }
-        assert_eq!(status, 200, "{path}");
+        self.past.clear();
     }
 
     async fn purge_version(&mut self, entry: Id) {
         if self.nodes[entry].versions.len() > 1 {
             let index = self.random.usize(..self.nodes[entry].versions.len() - 1);
             let (version, _) = self.nodes[entry].versions.remove(index);
+            self.past.clear();
             self.device
                 .ok(&format!("DELETE /versions{}?version={version}", self.path(entry)))
                 .await;
@@ -287,29 +285,35 @@ impl Model {
     async fn purge(&mut self, path: &str) {
         self.device.ok(&format!("DELETE /versions{path}")).await;
 
-        let owner = self.find(path);
-        let is_affected = |&id: &Id| match owner {
-            Some(owner) if self.nodes[owner].is_file || self.path(id) == path => id == owner,
-            _ => is_within(&self.path(id), path),
-        };
-        for id in self.all().filter(is_affected).collect::<Vec<_>>() {
+        let Some(owner) = self.named(path) else { return };
+        self.past.clear();
+        for id in self.subtree(owner) {
             let node = &mut self.nodes[id];
             node.is_purged = node.deleted.is_some();
             node.versions.drain(..node.versions.len().saturating_sub(1));
         }
     }
 
-    /// Compares all versions, the tree, and what a visitor sees in the shared folder.
+    /// Compares all versions, the tree, and what a visitor of each link sees.
     async fn check(&mut self, done: &str) {
-        let visit = text(self.device.anonymous(&format!("PROPFIND {}", self.link)));
-        let (history, tree, shared) =
-            tokio::join!(self.device.history(), self.device.ok("PROPFIND /dav"), visit);
+        let (history, tree) = tokio::join!(self.device.history(), self.device.ok("PROPFIND /dav"));
 
         for (file, size) in std::mem::take(&mut self.written) {
             let path = self.path(file);
             let newest = history.iter().find(|version| version["path"] == path).unwrap();
             self.nodes[file].versions.push((newest["version"].as_u64().unwrap(), size));
             self.nodes[file].versions.sort_unstable();
+        }
+
+        self.note_shown();
+
+        for id in self.deleted() {
+            if self.nodes[id].deleted == Some(self.step) {
+                let path = self.path(id);
+                let record =
+                    history.iter().find(|it| it["path"] == path && it["kind"] == "deleted");
+                self.nodes[id].deletion = record.unwrap()["version"].as_u64().unwrap();
+            }
         }
 
         let with_path = |item: &Value| Some((file_version(item)?, item["current_path"].clone()));
@@ -321,19 +325,26 @@ impl Model {
         let actual: Vec<_> = history.iter().rev().filter_map(with_path).collect();
         assert_eq!(actual, expected, "{done}");
 
-        for (listing, prefix, root) in [(tree, "/dav", ""), (shared, &*self.link, SHARED)] {
-            let paths = self.existing_within(root).into_iter().map(|id| self.path(id));
-            assert_eq!(listed(&listing, prefix, root), paths.collect(), "{done}");
+        let paths = |root| self.existing_within(root).into_iter().map(|id| self.path(id)).collect();
+        assert_eq!(listed(&tree, "/dav", ""), paths(""), "{done}");
+
+        let roots: Vec<_> = self.links.iter().map(|link| self.path(link.folder)).collect();
+        for (Link { url, .. }, root) in self.links.iter().zip(&roots) {
+            let listing = text(self.device.anonymous(&format!("PROPFIND {url}"))).await;
+            assert_eq!(listed(&listing, url, root), paths(root), "{done}");
         }
     }
 
-    async fn check_history(&self, file: Id, done: &str) {
-        let path = self.path(file);
+    async fn check_history(&self, owner: Id, done: &str) {
+        let path = self.path(owner);
         let history = self.device.json(&format!("GET /versions{path}")).await;
         let history = history.as_array().unwrap();
         let versions: Vec<_> = history.iter().rev().filter_map(file_version).collect();
 
-        let expected = &self.nodes[file].versions;
+        let members = self.subtree(owner).into_iter();
+        let mut expected: Vec<_> = members.flat_map(|id| self.nodes[id].versions.clone()).collect();
+        expected.sort_unstable();
+
         let is_whole = history.len() < 100;
         assert!(expected.ends_with(&versions), "{done}: {path} has {versions:?}");
         assert!(!is_whole || expected.len() == versions.len(), "{done}: {path} has {versions:?}");
@@ -353,27 +364,11 @@ impl Model {
     }
 
     fn delete(&mut self, entry: Id) {
+        self.end_links(entry);
         for id in self.existing_within(&self.path(entry)) {
             self.nodes[id].deleted = Some(self.step);
+            self.note_deletion(id);
         }
-    }
-
-    /// Brings back a deleted node and its missing folders. Returns false if a file is in their way.
-    fn revive(&mut self, id: Id) -> bool {
-        let folder = self.nodes[id].folder;
-        let is_possible = match self.find(&self.path(folder)) {
-            Some(occupant) => !self.nodes[occupant].is_file,
-            None => self.revive(folder),
-        };
-
-        if is_possible {
-            let path = self.path(id);
-            let copies = (1..=100).map(|number| format!("{path} (conflict {number})"));
-            let free = [path.clone()].into_iter().chain(copies).find(|it| self.find(it).is_none());
-            self.place(id, &free.unwrap());
-            self.nodes[id].deleted = None;
-        }
-        is_possible
     }
 
     fn path(&self, id: Id) -> String {
@@ -381,8 +376,18 @@ impl Model {
         if id == 0 { String::new() } else { format!("{}/{name}", self.path(*folder)) }
     }
 
-    fn size(&self, file: Id) -> u64 {
-        self.nodes[file].versions.last().unwrap().1
+    fn size(&self, id: Id) -> u64 {
+        self.nodes[id].versions.last().map_or(0, |(_, size)| *size)
+    }
+
+    /// Returns a node and the folders above it.
+    fn lineage(&self, id: Id) -> impl Iterator<Item = Id> {
+        std::iter::successors(Some(id), |&id| (id != 0).then_some(self.nodes[id].folder))
+    }
+
+    /// Returns a node and its content, deleted or not.
+    fn subtree(&self, root: Id) -> Vec<Id> {
+        self.all().filter(|&id| self.lineage(id).any(|above| above == root)).collect()
     }
 
     fn all(&self) -> impl Iterator<Item = Id> {
@@ -391,6 +396,10 @@ impl Model {
 
     fn existing(&self) -> Vec<Id> {
         self.all().filter(|&id| self.nodes[id].deleted.is_none()).collect()
+    }
+
+    fn deleted(&self) -> Vec<Id> {
+        self.all().filter(|&id| self.nodes[id].deleted.is_some()).collect()
     }
 
     /// Returns the existing nodes of a subtree, each folder before its content.
@@ -403,6 +412,15 @@ impl Model {
 
     fn find(&self, path: &str) -> Option<Id> {
         self.existing().into_iter().find(|&id| self.path(id) == path)
+    }
+
+    /// Returns the node that a path means below `/versions`: the one that exists, or else the last
+    /// to be deleted among those with the fewest deleted folders above them.
+    fn named(&self, path: &str) -> Option<Id> {
+        self.all().filter(|&id| self.path(id) == path).max_by_key(|&id| {
+            let existing = self.lineage(id).filter(|&above| self.nodes[above].deleted.is_none());
+            (existing.count(), self.nodes[id].deleted)
+        })
     }
 }
 

@@ -118,10 +118,10 @@ async fn a_folder_gets_nothing_from_the_one_whose_name_it_took() {
         assert_eq!(ada.paths("/final").await, ["/final/1", "/final/2", "/final/3"]);
     }
 
-    let history = ada.json("GET /versions/final").await;
-    let secret = history.as_array().unwrap().iter().find(|item| item["path"] == "/final/secret");
+    let history = ada.history().await;
+    let secret = history.iter().find(|item| item["path"] == "/final/secret");
     ada.ok(&format!("POST /versions/final?version={}", secret.unwrap()["version"])).await;
-    assert_eq!(ada.get("/final/secret").await, b"text");
+    assert_eq!(ada.get("/final (conflict 1)/secret").await, b"text");
 }
 
 #[tokio::test]

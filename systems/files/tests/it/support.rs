@@ -64,6 +64,18 @@ pub(crate) async fn database(data: &Data) -> Db {
     Db::open(&data.store("files"), &[]).await.unwrap()
 }
 
+/// Removes what the third step of the schema adds, so that the next start runs that step again.
+pub(crate) async fn undo_third_step(data: &Data) {
+    let db = database(data).await;
+    for statement in [
+        "alter table versions drop column ended",
+        "alter table shares drop column since",
+        "update schemas set version = 2 where name = 'files'",
+    ] {
+        db.execute(sql!(statement)).await.unwrap();
+    }
+}
+
 /// Makes all unfinished uploads expire now. We cannot just use a short `--keep-uploads`, because
 /// uploads that are merely slow would expire, too.
 pub(crate) async fn expire_uploads(data: &Data) {
@@ -278,6 +290,12 @@ impl Device {
 
     pub(crate) async fn share(&self, path: &str) -> String {
         self.json(&format!("PUT /shares{path}")).await["url"].as_str().unwrap().to_owned()
+    }
+
+    /// Deletes a file or folder, and returns the number of the deletion's record.
+    pub(crate) async fn delete(&self, path: &str) -> Value {
+        self.ok(&format!("DELETE /files{path}")).await;
+        self.json("GET /versions").await[0]["version"].clone()
     }
 
     /// Returns all versions that `GET /versions` lists for this user, newest first.
