@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use std::error::Error;
 use std::future::ready;
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 use std::{fs, io, iter};
 
@@ -21,7 +22,7 @@ use voussoir::breaker::{
     AttemptError, BulkheadError, CircuitBreaker, DeadlineExceeded, Policy, Retry,
 };
 use voussoir::cache::Cache;
-use voussoir::cache::write_behind::{BatchError, Store, Write, WriteBehind};
+use voussoir::cache::write_behind::{BatchError, Store, Write, WriteBehind, WriteError};
 use voussoir::idgen::{CodeError, NextError, RangeAllocator};
 use voussoir::quorum::{
     CounterOverflow, DecodeError, DeleteError, HintStore, HlcError, PutError, ReplicaPlanError,
@@ -152,10 +153,14 @@ async fn check_caches(checked: &mut Checked) {
     checked.wrapper(cache.get_or_load(&2, load).unwrap_err().loader_error().unwrap(), &CAUSES);
 
     let options = WriteBehind::builder().ordered().batch_size(1).capacity(1);
-    let queue = options.build(BrokenStore).unwrap();
-    queue.put(1, 1).unwrap();
+    let queue = options.build(BrokenStore, tokio::spawn).unwrap();
+    let result = queue.put_and_flush(1, 1).unwrap();
     checked.leaf(&queue.put(2, 2).unwrap_err());
     checked.wrapper(&queue.flush_within(1_000 * MS).await.unwrap_err(), &CAUSES);
+    queue.close(MS).await.unwrap_err();
+    checked.leaf(&queue.put(2, 2).unwrap_err());
+    checked.leaf(&result.await.unwrap_err());
+    checked.wrapper(&WriteError::Abandoned(Arc::new(query_error())), &CAUSES);
     checked.wrapper(&BatchError::All(query_error()), &CAUSES);
 }
 

@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering::SeqCst;
 use std::sync::{Arc, Mutex};
 
 use test_support::size;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 use voussoir::cache::write_behind::{BatchError, Store, Write, WriteBehind};
 
 use crate::service::{MS, Service, progresses, random};
@@ -56,7 +56,7 @@ async fn write_behind_loses_no_write_during_a_backend_outage() {
     for options in modes.into_iter().cycle().take(size(60, 6_000)) {
         let service = Service::new();
         let table = Table { service: service.clone(), rows: Arc::default() };
-        let users = options.build(table.clone()).expect("valid");
+        let users = options.build(table.clone(), tokio::spawn).expect("valid");
 
         let mut expected = HashMap::new();
         for step in 0..200 {
@@ -76,12 +76,7 @@ async fn write_behind_loses_no_write_during_a_backend_outage() {
                         assert_eq!(value, expected.get(&key).copied());
                     }
                 }
-                // Let the queue write whatever is due, and cancel its `run` future at a random
-                // moment.
-                _ => {
-                    let patience = MS * random.below(30);
-                    _ = timeout(patience, users.run()).await;
-                }
+                _ => _ = users.flush_within(MS * random.below(30)).await,
             }
             sleep(MS * random.below(20)).await;
         }

@@ -1,5 +1,5 @@
-//! Access to the async runtime, for running a load or a write in a task of its own. Without the
-//! `tokio` feature, no runtime is ever available.
+//! Access to the async runtime, for running a load in a task of its own. Without the `tokio`
+//! feature, no runtime is ever available.
 
 use futures_util::future::BoxFuture;
 

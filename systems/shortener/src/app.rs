@@ -67,7 +67,7 @@ impl App {
 
     /// Runs the background tasks. Never returns.
     pub(crate) async fn run(self: Arc<Self>) {
-        tokio::join!(self.clicks.run(), self.retention.run(&self.links), self.domains.follow());
+        tokio::join!(self.retention.run(&self.links), self.domains.follow());
     }
 
     /// Returns whether a load balancer should send requests to this node.

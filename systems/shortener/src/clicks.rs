@@ -81,7 +81,7 @@ impl Clicks {
             // batch.
             .batch_size(1_000)
             .capacity(CAPACITY)
-            .build(tables)?;
+            .build(tables, tokio::spawn)?;
 
         let metrics = registry.sub_registry_with_prefix("shortener");
         Ok(Self {
@@ -137,11 +137,6 @@ impl Clicks {
         }
     }
 
-    /// Writes the queue to the database. Never returns.
-    pub(crate) async fn run(&self) {
-        self.queue.run().await;
-    }
-
     /// Stores all clicks, and logs the counts that the database does not take in time.
     pub(crate) async fn close(&self) {
         let Err(error) = self.queue.close(CLOSE_TIMEOUT).await else { return };
@@ -149,7 +144,7 @@ impl Clicks {
 
         let unwritten =
             error.unwritten.iter().map(|it| (&it.key, &it.value, it.id, it.attempt - 1));
-        let abandoned = error.writes.iter().map(|it| (&it.key, &it.value, it.id, it.attempts));
+        let abandoned = error.abandoned.iter().map(|it| (&it.key, &it.value, it.id, it.attempts));
         for ((link, minute), tally, id, attempts) in unwritten.chain(abandoned) {
             let clicks = tally.as_ref().map_or(0, |tally| tally.clicks);
             tracing::warn!(

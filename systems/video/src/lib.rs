@@ -81,7 +81,6 @@ pub async fn start(options: Options) -> Result<Running, Error> {
     cleanup::start(&app);
     app.shutdown.spawn(scheduling::start(Arc::clone(&app)));
     app.shutdown.spawn(app.search.clone().follow(app.edge.clone()));
-    app.shutdown.spawn(app.like_counts.run());
     welcome.print(running.address());
 
     Ok(running.at_stop(async move {

@@ -33,7 +33,7 @@ pub(crate) async fn counts(db: &Db) -> Result<LikeCounts, Error> {
         .unordered()
         .interval(Duration::from_secs(1))
         .capacity(CAPACITY as usize)
-        .build(Sums(db.clone()))?;
+        .build(Sums(db.clone()), tokio::spawn)?;
 
     // Load no more videos than the queue can hold, because an error from `put` would prevent the
     // node from starting. Any further video is counted after its next like, or at a later start.
@@ -49,7 +49,7 @@ pub(crate) async fn close(counts: &LikeCounts) {
     tracing::warn!(%error, "cannot update all like counts");
 
     let unwritten = error.unwritten.iter().map(|write| &write.key);
-    for video in unwritten.chain(error.writes.iter().map(|write| &write.key)) {
+    for video in unwritten.chain(error.abandoned.iter().map(|write| &write.key)) {
         tracing::warn!(%video, "like count not updated");
     }
 }

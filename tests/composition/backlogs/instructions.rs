@@ -72,7 +72,7 @@ async fn unordered_writes_do_the_same_work_at_any_length() {
 #[tokio::test(start_paused = true)]
 async fn failed_flushes_do_the_same_work_at_any_length() {
     assert_work_does_not_grow(async |waiting| {
-        let queue = WriteBehind::builder().ordered().build(super::Database).unwrap();
+        let queue = WriteBehind::builder().ordered().build(super::Database, tokio::spawn).unwrap();
         for _ in 0..CALLS / waiting {
             for key in 0..waiting {
                 queue.put(key.into(), ()).unwrap();
@@ -87,7 +87,7 @@ async fn failed_flushes_do_the_same_work_at_any_length() {
 /// Makes `CALLS` changes, `waiting` of them before each flush. The batches are small, so that any
 /// work for each batch shows.
 async fn write_in_groups(options: WriteBehindBuilder<u64, ()>, waiting: u32) {
-    let queue = options.batch_size(4).build(super::Database).unwrap();
+    let queue = options.batch_size(4).build(super::Database, tokio::spawn).unwrap();
     for _ in 0..CALLS / waiting {
         (0..waiting).for_each(|key| queue.put(key.into(), ()).unwrap());
         queue.flush().await.unwrap();

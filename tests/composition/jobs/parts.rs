@@ -358,8 +358,7 @@ fn cached(server: Server, load: Load) -> Call {
 fn write_behind(server: Server, is_ordered: bool) -> Call {
     let options = WriteBehind::builder().capacity(256);
     let options = if is_ordered { options.ordered() } else { options.unordered() };
-    let queue = options.build(server).unwrap();
-    tokio::spawn(queue.run());
+    let queue = options.build(server, tokio::spawn).unwrap();
 
     new_call(async move |request| {
         queue.put_async(request, ()).await.unwrap();

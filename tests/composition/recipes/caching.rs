@@ -7,9 +7,9 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 use voussoir::cache::write_behind::{BatchError, Store, Write, WriteBehind};
-use voussoir::cache::{Cache, Update};
+use voussoir::cache::{Cache, CacheEvent, Update};
 use voussoir::redis::{CacheInvalidator, Redis};
 
 use crate::service::{MS, SECOND};
@@ -29,6 +29,9 @@ struct Database(Arc<Mutex<State>>);
 struct State {
     name: Option<String>,
     reads: u32,
+    /// Writes take turns on this connection.
+    connection: Arc<tokio::sync::Mutex<()>>,
+    stalls_until: Option<Instant>,
     loses_replies_to_writes: bool,
     error_for_batches: Option<ErrorKind>,
 }
@@ -51,7 +54,12 @@ impl Database {
         Ok(name)
     }
 
-    async fn write(&self, name: &str) -> io::Result<()> {
+    async fn write(self, name: &str) -> io::Result<()> {
+        let connection = Arc::clone(&self.state().connection);
+        let stalls_until = self.state().stalls_until;
+        let _connection = connection.lock().await;
+        sleep_until(stalls_until.unwrap_or_else(Instant::now)).await;
+
         sleep(ONE_WAY).await;
         self.state().name = Some(name.to_owned());
 
@@ -127,6 +135,8 @@ enum Writer {
     IgnoresCache,
     RemovesFirst,
     RemovesOnlyAfterSuccess,
+    RemovesWithoutTask,
+    RemovesWithoutTimeout,
 }
 
 const ADVISED_WRITERS: [Writer; 3] =
@@ -134,24 +144,33 @@ const ADVISED_WRITERS: [Writer; 3] =
 
 impl Writer {
     async fn write(self, names: &Names, database: &Database) -> TestResult {
-        let write_name = |_, name| database.write(name);
+        let database = database.clone();
+        let write_name = move |_, name| database.write(name);
 
         match self {
             Self::Removes => {
                 as_shown_in! { "crates/cache/docs/patterns.md":
-                    let result = write_name(7, "Grace").await;
-                    names.remove(&7);
-                    result?;
+                    let names = names.clone();
+                    let write = tokio::spawn(async move {
+                        let result = timeout(Duration::from_secs(2), write_name(7, "Grace")).await;
+                        names.remove(&7);
+                        result?
+                    });
+                    write.await??;
                 }
             }
             Self::WritesThrough => {
                 as_shown_in! { "crates/cache/docs/patterns.md":
-                    let result = write_name(7, "Grace").await;
-                    match result {
-                        Ok(()) => names.insert(7, Some("Grace".to_owned())),
-                        Err(_) => names.remove(&7),
-                    };
-                    result?;
+                    let names = names.clone();
+                    let write = tokio::spawn(async move {
+                        let result = timeout(Duration::from_secs(2), write_name(7, "Grace")).await;
+                        match result {
+                            Ok(Ok(())) => names.insert(7, Some("Grace".to_owned())),
+                            _ => names.remove(&7),
+                        };
+                        result?
+                    });
+                    write.await??;
                 }
             }
             Self::UsesInvalidator => {
@@ -160,9 +179,13 @@ impl Writer {
                 let redis = Redis::connect_lazy("redis://127.0.0.1:1")?;
                 let invalidator = CacheInvalidator::start(&redis, "names", names);
                 as_shown_in! { "crates/redis/src/invalidation.rs":
-                    let result = write_name(7, "Grace").await;
-                    invalidator.remove(&7);
-                    result?;
+                    let remover = invalidator.clone();
+                    let write = tokio::spawn(async move {
+                        let result = timeout(Duration::from_secs(2), write_name(7, "Grace")).await;
+                        remover.remove(&7);
+                        result?
+                    });
+                    write.await??;
                 }
             }
             Self::IgnoresCache => write_name(7, "Grace").await?,
@@ -173,6 +196,16 @@ impl Writer {
             Self::RemovesOnlyAfterSuccess => {
                 write_name(7, "Grace").await?;
                 names.remove(&7);
+            }
+            Self::RemovesWithoutTask => {
+                let result = write_name(7, "Grace").await;
+                names.remove(&7);
+                result?;
+            }
+            Self::RemovesWithoutTimeout => {
+                let names = names.clone();
+                tokio::spawn(write_name(7, "Grace").inspect(move |_| _ = names.remove(&7)))
+                    .await??;
             }
         }
         Ok(())
@@ -227,20 +260,62 @@ async fn a_lost_reply_leaves_no_old_value_if_writers_remove_the_key_after_an_err
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_canceled_writer_leaves_an_old_value_until_the_ttl_expires() -> TestResult {
+async fn a_canceled_request_leaves_no_old_value_if_it_writes_in_a_task() -> TestResult {
+    let is_outdated_after = async |writer: Writer| {
+        let names = names()?;
+        let database = Database::with_ada();
+        read_through(&names, &database).await?;
+
+        let before_reply = ONE_WAY * 3 / 2;
+        assert!(timeout(before_reply, writer.write(&names, &database)).await.is_err());
+        sleep(ONE_WAY).await;
+        is_outdated(&names, &database).await
+    };
+
     for writer in ADVISED_WRITERS {
-        for (names, stays_outdated) in [(names()?, false), (Names::new(10_000), true)] {
-            let database = Database::with_ada();
-            read_through(&names, &database).await?;
-
-            let before_reply = ONE_WAY * 3 / 2;
-            assert!(timeout(before_reply, writer.write(&names, &database)).await.is_err());
-            assert!(is_outdated(&names, &database).await?);
-
-            sleep(TTL).await;
-            assert_eq!(is_outdated(&names, &database).await?, stays_outdated, "{writer:?}");
-        }
+        assert!(!is_outdated_after(writer).await?, "{writer:?}");
     }
+    assert!(is_outdated_after(Writer::RemovesWithoutTask).await?);
+    Ok(())
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_write_that_commits_after_its_timeout_is_seen_once_the_ttl_expires() -> TestResult {
+    for (names, stays_outdated) in [(names()?, false), (Names::new(10_000), true)] {
+        let database = Database::with_ada();
+        database.state().stalls_until = Some(Instant::now() + 5 * SECOND);
+        assert!(Writer::Removes.write(&names, &database).await.is_err());
+
+        read_through(&names, &database).await?;
+        database.state().name = Some("Grace".to_owned());
+        assert!(is_outdated(&names, &database).await?);
+
+        sleep(TTL).await;
+        assert_eq!(is_outdated(&names, &database).await?, stays_outdated);
+    }
+    Ok(())
+}
+
+#[tokio::test(start_paused = true)]
+async fn writes_do_not_pile_up_in_a_stall_if_their_tasks_have_a_timeout() -> TestResult {
+    let recovers = async |writer: Writer| {
+        let names = names()?;
+        let database = Database::with_ada();
+        let end = Instant::now() + 20 * SECOND;
+        database.state().stalls_until = Some(end);
+
+        // Each client hangs up after 300 ms, and the next one arrives.
+        while Instant::now() < end + 10 * SECOND {
+            let next = Instant::now() + 3 * ONE_WAY;
+            _ = timeout(3 * ONE_WAY, writer.write(&names, &database)).await;
+            sleep_until(next).await;
+        }
+        TestResult::Ok(timeout(SECOND, writer.write(&names, &database)).await.is_ok())
+    };
+
+    assert!(recovers(Writer::Removes).await?);
+    assert!(recovers(Writer::WritesThrough).await?);
+    assert!(!recovers(Writer::RemovesWithoutTimeout).await?);
     Ok(())
 }
 
@@ -318,6 +393,40 @@ async fn write_through_can_cache_an_old_value_if_writes_overlap() -> TestResult 
     Ok(())
 }
 
+fn write_behind(names: &Names, database: &Database) -> TestResult<WriteBehind<u32, String>> {
+    as_shown_in! { "crates/cache/docs/patterns.md":
+        let cache = names.clone();
+        let options = WriteBehind::builder().ordered().observer(move |event| {
+            if let CacheEvent::WriteAbandoned { key, .. } = event {
+                cache.remove(*key);
+            }
+        });
+    }
+    Ok(options.build(database.clone(), tokio::spawn)?)
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_observer_removes_a_rejected_value_from_the_cache() -> TestResult {
+    for has_observer in [true, false] {
+        let names = names()?;
+        let database = Database::with_ada();
+        database.state().error_for_batches = Some(ErrorKind::InvalidData);
+        let writes = if has_observer {
+            write_behind(&names, &database)?
+        } else {
+            WriteBehind::builder().ordered().build(database.clone(), tokio::spawn)?
+        };
+
+        writes.put(7, "Grace".to_owned())?;
+        let load = async |id| writes.get(&id, || database.clone().read()).await;
+        names.get_or_load_scoped_async(&7, load).await?;
+
+        sleep(SECOND).await;
+        assert_eq!(is_outdated(&names, &database).await?, !has_observer);
+    }
+    Ok(())
+}
+
 #[tokio::test(start_paused = true)]
 async fn write_behind_needs_a_loader_that_reads_the_queue_and_a_close_before_exit() -> TestResult {
     let names = names()?;
@@ -325,10 +434,8 @@ async fn write_behind_needs_a_loader_that_reads_the_queue_and_a_close_before_exi
     let read_name = |_| database.clone().read();
     read_through(&names, &database).await?;
 
-    let writes = WriteBehind::builder().ordered().build(database.clone())?;
+    let writes = write_behind(&names, &database)?;
     as_shown_in! { "crates/cache/docs/patterns.md":
-        tokio::spawn(writes.run());
-
         writes.put(7, "Grace".to_owned())?;
         names.remove(&7);
 
@@ -342,7 +449,7 @@ async fn write_behind_needs_a_loader_that_reads_the_queue_and_a_close_before_exi
     as_shown_in! { "crates/cache/docs/patterns.md":
         if let Err(error) = writes.close(Duration::from_secs(20)).await {
             eprintln!("not written: {:?}", error.unwritten);
-            for write in &error.writes {
+            for write in &error.abandoned {
                 eprintln!("invalid: {} = {:?}: {}", write.key, write.value, write.error);
             }
         }
@@ -351,7 +458,7 @@ async fn write_behind_needs_a_loader_that_reads_the_queue_and_a_close_before_exi
 
     // As a control, use a loader that bypasses the write-behind queue. The loader caches the old
     // row, which stays cached after the write.
-    let writes = WriteBehind::builder().ordered().build(database.clone())?;
+    let writes = WriteBehind::builder().ordered().build(database.clone(), tokio::spawn)?;
     writes.put(7, "Edsger".to_owned())?;
     names.remove(&7);
     read_through(&names, &database).await?;
@@ -399,8 +506,7 @@ impl Store<u32, u64> for Counter {
 async fn a_cached_counter_is_exact_only_if_its_loader_checks_the_ids() -> TestResult {
     let counter = Counter::default();
     let options = WriteBehind::builder().ordered().merge(|sum: &mut u64, more| *sum += more);
-    let views = options.build(counter.clone())?;
-    tokio::spawn(views.run());
+    let views = options.build(counter.clone(), tokio::spawn)?;
 
     let counts = Cache::<u32, u64>::new(10);
     let read_count = |_, ids| counter.read(ids);
@@ -445,7 +551,7 @@ async fn a_cached_counter_is_exact_only_if_its_loader_checks_the_ids() -> TestRe
 async fn write_behind_can_lose_the_latest_change_if_two_queues_write_the_same_key() -> TestResult {
     for (is_one_queue, stored) in [(true, "Edsger"), (false, "Grace")] {
         let database = Database::with_ada();
-        let new_queue = || WriteBehind::builder().ordered().build(database.clone());
+        let new_queue = || WriteBehind::builder().ordered().build(database.clone(), tokio::spawn);
         let first = new_queue()?;
         let second = if is_one_queue { first.clone() } else { new_queue()? };
 
@@ -465,7 +571,7 @@ async fn write_behind_retries_a_failed_write_unless_the_error_is_permanent() -> 
     for (error, stored) in [(ErrorKind::PermissionDenied, "Grace"), (ErrorKind::InvalidData, "Ada")]
     {
         let database = Database::with_ada();
-        let writes = WriteBehind::builder().ordered().build(database.clone())?;
+        let writes = WriteBehind::builder().ordered().build(database.clone(), tokio::spawn)?;
 
         database.state().error_for_batches = Some(error);
         writes.put(7, "Grace".to_owned())?;

@@ -58,7 +58,8 @@ async fn the_soft_timeout_ends_the_wait_for_a_busy_load() {
 #[tokio::test]
 async fn a_busy_batch_times_out_and_is_retried() {
     for mode in modes() {
-        let queue = mode.builder().timeout(10 * MS).backoff(MS).build(BusyStore).unwrap();
+        let queue =
+            mode.builder().timeout(10 * MS).backoff(MS).build(BusyStore, tokio::spawn).unwrap();
         queue.put(1, 1).unwrap();
 
         assert!(queue.flush().await.is_ok());
@@ -68,7 +69,7 @@ async fn a_busy_batch_times_out_and_is_retried() {
 #[tokio::test]
 async fn flush_within_interrupts_a_busy_store() {
     for mode in modes() {
-        let queue = mode.builder().timeout(MINUTE).build(BusyStore).unwrap();
+        let queue = mode.builder().timeout(MINUTE).build(BusyStore, tokio::spawn).unwrap();
         queue.put(1, 1).unwrap();
 
         assert!(queue.flush_within(10 * MS).await.is_err());

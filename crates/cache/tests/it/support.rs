@@ -7,9 +7,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use tokio::time::{Instant, sleep};
 use voussoir_cache::Eviction::{Fifo, Lfu, Lru, Random, S3Fifo, TinyLfu};
-use voussoir_cache::write_behind::{WriteBehind, WriteBehindBuilder};
+use voussoir_cache::write_behind::{Store, WriteBehind, WriteBehindBuilder};
 use voussoir_cache::{CacheEvent, Clock, Eviction, RemovalCause};
 use voussoir_core::Nanos;
 
@@ -33,6 +34,20 @@ impl Mode {
             Self::Exact => WriteBehind::builder().exact(),
         }
     }
+}
+
+/// Builds a queue, and returns its task for the test to poll or drop.
+pub(crate) fn build_with_task<K, V>(
+    options: WriteBehindBuilder<K, V>,
+    store: impl Store<K, V>,
+) -> (WriteBehind<K, V>, BoxFuture<'static, ()>)
+where
+    K: Hash + Eq + Clone + Send + Sync + 'static,
+    V: Clone + Send + Sync + 'static,
+{
+    let mut task = None;
+    let queue = options.build(store, |future| task = Some(future)).unwrap();
+    (queue, task.unwrap())
 }
 
 /// Returns each mode, and prints it, so that a test's output shows in which mode it failed.

@@ -1,14 +1,19 @@
 //! After `close`, each accepted change is in the store, or in the caller's hands.
 
+use std::assert_matches;
 use std::future::pending;
 use std::sync::Arc;
+use std::task::Poll;
 
 use parking_lot::Mutex;
+use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 use voussoir_cache::CacheEvent;
-use voussoir_cache::write_behind::{BatchError, Store, Write, WriteBehind, WriteBehindBuilder};
+use voussoir_cache::write_behind::{
+    BatchError, PutError, Store, Write, WriteBehind, WriteBehindBuilder,
+};
 
-use crate::support::{Mode, SEC, all_modes, modes, started, tokio_clock};
+use crate::support::{Mode, Polled, SEC, all_modes, modes, started, tokio_clock};
 
 /// Values that make their whole batch fail or hang.
 const LOCKED: u32 = 1_000_000;
@@ -48,8 +53,7 @@ impl Store<u32, u32> for Database {
 
 fn start(options: WriteBehindBuilder<u32, u32>) -> (WriteBehind<u32, u32>, Database) {
     let database = Database::default();
-    let queue = options.clock(tokio_clock()).build(database.clone()).unwrap();
-    tokio::spawn(queue.run());
+    let queue = options.clock(tokio_clock()).build(database.clone(), tokio::spawn).unwrap();
     (queue, database)
 }
 
@@ -62,15 +66,15 @@ async fn close_writes_pending_changes_and_refuses_new_ones() {
 
         let close = started(queue.close(5 * SEC));
         assert!(waiting.is_woken());
-        let refusal = waiting.poll().map(|result| result.map_err(|it| (it.key, it.is_closed)));
-        assert_eq!(refusal, Err((2, true)).into());
+        assert_matches!(waiting.poll(), Poll::Ready(Err(PutError::Closed { key: 2, .. })));
         drop(close);
 
         queue.close(5 * SEC).await.unwrap();
         let refusal = queue.put(1, 1).unwrap_err();
-        assert_eq!(refusal.to_string(), "write queue closed: it accepts no more changes");
-        assert!(queue.delete_async(1).await.unwrap_err().is_closed);
-        assert_eq!((queue.stats().written, queue.stats().rejected), (1, 3));
+        assert!(refusal.to_string().starts_with("write queue closed"), "{refusal}");
+        assert_matches!(queue.delete_async(1).await, Err(PutError::Closed { value: None, .. }));
+        assert_matches!(queue.put_and_flush(1, 1).err(), Some(PutError::Closed { .. }));
+        assert_eq!((queue.stats().written, queue.stats().rejected), (1, 4));
     }
 }
 
@@ -93,6 +97,32 @@ async fn close_cancels_a_hanging_call_and_hands_back_the_backlog() {
         assert_eq!(queue.close(SEC).await.unwrap_err().unwritten, [], "only once");
         sleep(60 * SEC).await;
         assert_eq!(database.calls.lock().len(), calls);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_close_that_is_dropped_at_any_poll_loses_nothing() {
+    for polls in 1..6 {
+        for mode in all_modes() {
+            let (queue, _) = start(mode.builder());
+            queue.put(1, HANGS).unwrap();
+
+            let mut unwritten = Vec::new();
+            let mut close = Polled::new(queue.close(SEC));
+            for _ in 0..polls {
+                while !close.is_woken() {
+                    sleep(SEC / 100).await;
+                }
+                if let Poll::Ready(result) = close.poll() {
+                    unwritten = result.unwrap_err().unwritten;
+                    break;
+                }
+            }
+            drop(close);
+
+            unwritten.extend(queue.close(SEC).await.unwrap_err().unwritten);
+            assert_eq!(unwritten.len(), 1, "{polls} polls");
+        }
     }
 }
 
@@ -130,7 +160,7 @@ async fn close_returns_all_changes_that_it_abandons() {
         let closed =
             tokio::select! { closed = queue.close(5 * SEC) => closed, never = flushes => never };
 
-        let ids: Vec<_> = closed.unwrap_err().writes.iter().map(|write| write.id).collect();
+        let ids: Vec<_> = closed.unwrap_err().abandoned.iter().map(|write| write.id).collect();
         let sent: Vec<_> = database.calls.lock().iter().map(|batch| batch[0].id).collect();
         assert_eq!(ids, sent);
         assert_eq!(ids.len(), 4);
@@ -148,7 +178,8 @@ async fn changes_count_as_lost_unless_close_has_handed_them_back() {
                     *count.lock() += changes;
                 }
             });
-            let queue = options.build(Database::default()).unwrap();
+            let mut tasks = JoinSet::new();
+            let queue = options.build(Database::default(), |task| tasks.spawn(task)).unwrap();
             queue.put(1, LOCKED).unwrap();
 
             timeout(SEC / 2, queue.close(5 * SEC)).await.unwrap_err();
@@ -156,7 +187,7 @@ async fn changes_count_as_lost_unless_close_has_handed_them_back() {
                 assert_eq!(queue.close(SEC).await.unwrap_err().unwritten.len(), 1);
             }
             drop(queue);
-            sleep(SEC).await;
+            tasks.shutdown().await;
             assert_eq!(*lost.lock(), expected);
         }
     }

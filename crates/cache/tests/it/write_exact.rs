@@ -1,5 +1,6 @@
 //! An exact queue leaves related rows as the same changes would, made one by one.
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::future::ready;
 use std::sync::Arc;
@@ -8,7 +9,9 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use test_support::{cases, size};
 use tokio::time::sleep;
-use voussoir_cache::write_behind::{BatchError, Store, Write, WriteBehind, WriteBehindBuilder};
+use voussoir_cache::write_behind::{
+    BatchError, PutError, Store, Write, WriteBehind, WriteBehindBuilder,
+};
 use voussoir_core::internal::Random;
 
 use crate::support::{Mode, SEC, tokio_clock};
@@ -83,7 +86,7 @@ impl Store<u32, u32> for Database {
 
 fn build(options: WriteBehindBuilder<u32, u32>) -> (WriteBehind<u32, u32>, Database) {
     let database = Database::default();
-    (options.clock(tokio_clock()).build(database.clone()).unwrap(), database)
+    (options.clock(tokio_clock()).build(database.clone(), tokio::spawn).unwrap(), database)
 }
 
 fn make(queue: &WriteBehind<u32, u32>, (key, parent): Change) {
@@ -94,7 +97,6 @@ fn make(queue: &WriteBehind<u32, u32>, (key, parent): Change) {
 async fn ends_right(mode: Mode, seed: u64) -> bool {
     let mut random = Random::seeded(seed);
     let (queue, database) = build(mode.builder().batch_size(1 << random.below(5)));
-    let run = tokio::spawn(queue.run());
     let mut expected = Tree::default();
     let mut invalid = Vec::new();
 
@@ -115,8 +117,7 @@ async fn ends_right(mode: Mode, seed: u64) -> bool {
         }
     }
 
-    let abandoned = queue.flush().await.err().map_or_default(|error| error.writes);
-    run.abort();
+    let abandoned = queue.flush().await.err().map_or_default(|error| error.abandoned);
     let is_reported = abandoned.iter().map(|write| (write.key, write.value)).eq(invalid);
     database.0.lock().tree == expected && (is_reported || mode != Mode::Exact)
 }
@@ -154,7 +155,6 @@ async fn a_file_survives_its_old_folder_only_in_an_exact_queue() {
 #[tokio::test(start_paused = true)]
 async fn a_batch_ends_at_a_repeated_key_and_does_not_wait_to_fill() {
     let (queue, database) = build(Mode::Exact.builder().interval(SEC));
-    tokio::spawn(queue.run());
     let first = vec![(1, Some(ROOT)), (2, Some(1))];
     let second = vec![(1, None), (3, Some(ROOT))];
 
@@ -178,7 +178,7 @@ async fn each_change_of_a_key_takes_room_and_is_handed_back() {
         make(&queue, (key, value));
         assert_eq!(queue.get(&key, || ready(Err("not needed"))).await, Ok(value));
     }
-    assert!(!queue.put(1, 0).unwrap_err().is_closed);
+    assert_matches!(queue.put(1, 0), Err(PutError::Full { .. }));
 
     let error = queue.close(SEC).await.unwrap_err();
     assert_eq!((error.pending, queue.stats().pending), (4, 4));
@@ -188,8 +188,8 @@ async fn each_change_of_a_key_takes_room_and_is_handed_back() {
 #[test]
 fn an_exact_queue_refuses_merge() {
     let options = Mode::Exact.builder().merge(|sum, more| *sum += more);
-    assert_eq!(options.clone().build(Database::default()).unwrap_err().option(), "merge");
-    assert!(options.ordered().build(Database::default()).is_ok(), "the last mode counts");
+    assert_eq!(options.clone().build(Database::default(), drop).unwrap_err().option(), "merge");
+    assert!(options.ordered().build(Database::default(), drop).is_ok(), "the last mode counts");
 }
 
 #[test]
@@ -199,5 +199,5 @@ fn a_file_cannot_ask_for_exact_and_unordered() {
     assert_eq!(read(r#"{"exact": true}"#), Mode::Exact.builder());
 
     let both = read(r#"{"exact": true, "ordered": false}"#);
-    assert_eq!(both.build(Database::default()).unwrap_err().option(), "ordered");
+    assert_eq!(both.build(Database::default(), drop).unwrap_err().option(), "ordered");
 }

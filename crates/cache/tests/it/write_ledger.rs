@@ -1,5 +1,5 @@
 //! Accounts for every change, while real threads start, poll, drop, and neglect the futures of
-//! `run`, of flushes, and of `close`.
+//! flushes and of `close`, and abort the queue's task.
 
 use std::collections::{HashMap, HashSet};
 use std::future::pending;
@@ -15,12 +15,13 @@ use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use test_support::cases;
 use tokio::runtime::{Builder, Handle};
+use tokio::task::AbortHandle;
 use voussoir_cache::Clock;
 use voussoir_cache::write_behind::{BatchError, FlushError, Store, Write, WriteBehind};
 use voussoir_core::Nanos;
 use voussoir_core::internal::Random;
 
-use crate::support::{Mode, Polled, SEC, YieldTimes, all_modes};
+use crate::support::{Mode, Polled, SEC, YieldTimes, all_modes, build_with_task};
 
 const MS: Duration = Duration::from_millis(1);
 const THREADS: u32 = 3;
@@ -115,9 +116,9 @@ struct Scene {
     mode: Mode,
     merges: bool,
     closes_early: bool,
-    /// Whether futures of `run` are never dropped, and flushes only inside a runtime. Then nothing
-    /// has a reason to cancel a call.
+    /// Whether the task is never aborted, so that nothing has a reason to cancel a call.
     is_gentle: bool,
+    task: AbortHandle,
     queue: WriteBehind<u32, Value>,
     database: Database,
 }
@@ -128,12 +129,12 @@ struct Log {
     /// The key and the number of each accepted change, in order. No other thread uses these keys.
     accepted: Vec<(u32, u32)>,
     results: Vec<Flushed>,
-    /// The futures that are still unfinished, each with whether it may be dropped.
-    futures: Vec<(Polled<BoxFuture<'static, Flushed>>, bool)>,
+    /// The futures that are still unfinished.
+    futures: Vec<Polled<BoxFuture<'static, Flushed>>>,
 }
 
 impl Scene {
-    fn new(mode: Mode, random: &mut Random) -> Self {
+    fn new(mode: Mode, random: &mut Random, runtime: &Handle) -> Self {
         let health = [Health::Perfect, Health::Flaky, Health::Dying][random.below(3) as usize];
         let state = State {
             random: Random::seeded(random.below(u32::MAX).into()),
@@ -153,13 +154,13 @@ impl Scene {
             options = options.merge(|all: &mut Value, more| all.extend(more));
         }
 
-        let queue = options.build(database.clone()).unwrap();
+        let (queue, task) = build_with_task(options, database.clone());
+        let task = runtime.spawn(task).abort_handle();
         let closes_early = random.below(2) == 0;
-        Self { mode, merges, closes_early, is_gentle: random.below(2) == 0, queue, database }
+        Self { mode, merges, closes_early, is_gentle: random.below(2) == 0, task, queue, database }
     }
 
-    fn act(&self, thread: u32, mut random: Random, runtime: &Handle) -> Log {
-        let _context = (self.is_gentle || random.below(2) == 0).then(|| runtime.enter());
+    fn act(&self, thread: u32, mut random: Random) -> Log {
         let mut log = Log::default();
 
         for step in 0..STEPS {
@@ -173,11 +174,12 @@ impl Scene {
                     }
                 }
                 4 => log.futures.push(self.new_future(step, &mut random)),
+                5 if !self.is_gentle && step > STEPS * 3 / 4 => self.task.abort(),
                 5 => thread::yield_now(),
                 _ if log.futures.is_empty() => {}
-                6 if log.futures[at].1 => drop(log.futures.remove(at)),
+                6 => drop(log.futures.remove(at)),
                 _ => {
-                    if let Poll::Ready(result) = log.futures[at].0.poll() {
+                    if let Poll::Ready(result) = log.futures[at].poll() {
                         log.results.push(result);
                         drop(log.futures.remove(at));
                     }
@@ -187,41 +189,40 @@ impl Scene {
         log
     }
 
-    fn new_future(
-        &self,
-        step: u32,
-        random: &mut Random,
-    ) -> (Polled<BoxFuture<'static, Flushed>>, bool) {
+    fn new_future(&self, step: u32, random: &mut Random) -> Polled<BoxFuture<'static, Flushed>> {
         let queue = self.queue.clone();
         let time = random.up_to(20 * MS);
-        let future = match random.below(4) {
-            0 => return (Polled::new(queue.run().map(Ok).boxed()), !self.is_gentle),
+        let future = match random.below(3) {
             1 if self.closes_early && step > STEPS / 2 => {
                 async move { queue.close(time).await }.boxed()
             }
             2 => async move { queue.flush().await }.boxed(),
             _ => async move { queue.flush_within(time).await }.boxed(),
         };
-        (Polled::new(future), true)
+        Polled::new(future)
     }
 
-    fn play(&self, random: &mut Random, runtime: &Handle) {
+    fn play(&self, random: &mut Random) {
         let mut logs: Vec<_> = thread::scope(|scope| {
             let start = |thread| {
                 let random = Random::seeded(random.below(u32::MAX).into());
-                scope.spawn(move || self.act(thread, random, runtime))
+                scope.spawn(move || self.act(thread, random))
             };
             let threads: Vec<_> = (0..THREADS).map(start).collect();
             threads.into_iter().map(|thread| thread.join().unwrap()).collect()
         });
 
-        // The futures in the logs still exist, but nobody polls them.
+        // The futures in the logs still exist, but nobody polls them. A `close` among them that has
+        // taken the place of an aborted task would keep that place, so those are dropped.
+        if !self.is_gentle {
+            for log in &mut logs {
+                log.futures.clear();
+            }
+        }
         let is_dying = self.database.health == Health::Dying;
         let last = block_on(self.queue.close(if is_dying { 200 * MS } else { 3000 * SEC }));
-        assert!(
-            is_dying || last.as_ref().err().is_none_or(|it| it.unwritten.is_empty()),
-            "stalled"
-        );
+        let is_written = last.as_ref().err().is_none_or(|it| it.unwritten.is_empty());
+        assert!(is_written || is_dying || self.closes_early, "stalled");
         logs[0].results.push(last);
 
         self.check(&logs);
@@ -229,7 +230,7 @@ impl Scene {
 
     fn check(&self, logs: &[Log]) {
         let errors = || logs.iter().flat_map(|log| &log.results).filter_map(|it| it.as_ref().err());
-        let abandoned: Vec<_> = errors().flat_map(|error| &error.writes).collect();
+        let abandoned: Vec<_> = errors().flat_map(|error| &error.abandoned).collect();
         let unwritten: Vec<_> = errors().flat_map(|error| &error.unwritten).collect();
         let stats = self.queue.stats();
         assert_eq!(stats.accepted, logs.iter().map(|log| log.accepted.len() as u64).sum::<u64>());
@@ -243,7 +244,7 @@ impl Scene {
         let ids: HashSet<_> = store.commits.iter().map(|write| write.id).collect();
         assert!(!store.has_overlap, "a key was in two calls");
         assert!(unwritten.iter().all(|write| write.attempt > 1 || !ids.contains(&write.id)));
-        if self.is_gentle && self.database.health == Health::Perfect && cfg!(feature = "tokio") {
+        if self.is_gentle && self.database.health == Health::Perfect {
             assert!(store.commits.iter().all(|write| write.attempt == 1), "a write was repeated");
         }
 
@@ -283,7 +284,7 @@ fn each_change_is_stored_replaced_abandoned_or_handed_back() {
         for seed in 0..cases(150, 5000) {
             println!("seed {seed}");
             let mut random = Random::seeded(seed);
-            Scene::new(mode, &mut random).play(&mut random, runtime.handle());
+            Scene::new(mode, &mut random, runtime.handle()).play(&mut random);
         }
     }
 }

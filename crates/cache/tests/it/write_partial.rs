@@ -7,6 +7,7 @@ use std::collections::{HashMap, VecDeque};
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 use voussoir_cache::write_behind::{BatchError, Store, Write, WriteBehindBuilder};
 use voussoir_core::internal::Random;
@@ -65,14 +66,13 @@ async fn backlog(options: WriteBehindBuilder<usize, ()>, success_rate: SuccessRa
     let start = Instant::now();
     let random = Mutex::new(Random::seeded(1));
     let database = Database { start, success_rate, random, recent: Mutex::default() };
-    let queue = options.clock(tokio_clock()).build(database).unwrap();
-    let writer = tokio::spawn(queue.run());
+    let mut tasks = JoinSet::new();
+    let queue = options.clock(tokio_clock()).build(database, |task| tasks.spawn(task)).unwrap();
 
     for key in 0..100 * ROWS_PER_SECOND {
         queue.put(key, ()).unwrap();
         sleep(SEC / ROWS_PER_SECOND as u32).await;
     }
-    writer.abort();
     queue.stats().pending
 }
 

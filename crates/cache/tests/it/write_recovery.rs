@@ -80,8 +80,8 @@ struct Scene {
     latency: Duration,
     /// Whether rows commit separately, so that the store lists those that fail.
     names_rows: bool,
-    /// The number of `run` futures.
-    runs: u32,
+    /// The option of an unordered queue.
+    concurrency: usize,
     has_flushes: bool,
 }
 
@@ -111,7 +111,7 @@ impl Scene {
             batch_size,
             latency: Duration::from_millis(millis),
             names_rows: habit == Habit::FailsSomeRows || random.below(3) == 0,
-            runs: pick(random, &[1, 1, 3]),
+            concurrency: pick(random, &[1, 1, 3]),
             has_flushes: random.below(3) == 0,
         }
     }
@@ -298,10 +298,13 @@ async fn play_plain_queue(scene: Scene) -> Outcome {
 async fn play_write_behind(scene: Scene, mode: Mode) -> Outcome {
     Random::seed_thread(scene.seed);
     let database = Database::new(scene);
-    let options = mode.builder().batch_size(scene.batch_size).interval(INTERVAL);
-    let queue = options.timeout(TIMEOUT).clock(tokio_clock()).build(database.clone()).unwrap();
+    let concurrency = if mode == Mode::Unordered { scene.concurrency } else { 1 };
+    let options =
+        mode.builder().concurrency(concurrency).batch_size(scene.batch_size).interval(INTERVAL);
+    let options = options.timeout(TIMEOUT).clock(tokio_clock());
 
-    let mut tasks: JoinSet<()> = (0..scene.runs).map(|_| queue.run()).collect();
+    let mut tasks = JoinSet::new();
+    let queue = options.build(database.clone(), |task| tasks.spawn(task)).unwrap();
     if scene.has_flushes {
         let queue = queue.clone();
         tasks.spawn(async move {

@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 use voussoir_cache::write_behind::{BatchError, Store, Write, WriteBehind};
 use voussoir_core::internal::Random;
 
-use crate::support::{Mode, SEC, tokio_clock};
+use crate::support::{Mode, SEC, build_with_task, tokio_clock};
 
 const MS: Duration = Duration::from_millis(1);
 const OUTAGE: Duration = Duration::from_secs(120);
@@ -64,10 +64,10 @@ fn start(seed: u64, rows: u32) -> (Queue, Database, JoinSet<()>) {
     database.0.lock().locked = 0..rows;
     database.0.lock().names_rows = seed % 2 == 1;
 
-    let queue = Mode::Unordered.builder().clock(tokio_clock()).build(database.clone()).unwrap();
-    let run = JoinSet::from_iter([queue.run()]);
+    let options = Mode::Unordered.builder().clock(tokio_clock());
+    let (queue, task) = build_with_task(options, database.clone());
     (0..rows).for_each(|key| queue.put(key, ()).unwrap());
-    (queue, database, run)
+    (queue, database, JoinSet::from_iter([task]))
 }
 
 /// Lets the outage pass. Every 50 ms, a request may write a healthy row, and may flush.
@@ -88,7 +88,7 @@ async fn serve(queue: &Queue, writes: bool, flushes: bool) {
 async fn the_last_flush_after_an_outage_leaves_no_rows() {
     for seed in 0..cases(4, 200) {
         for (rows, closes) in [(1, false), (12, false), (300, false), (12, true), (300, true)] {
-            let (queue, database, _run) = start(seed, rows);
+            let (queue, database, _task) = start(seed, rows);
             sleep(OUTAGE).await;
             database.0.lock().locked = 0..0;
 
@@ -105,7 +105,7 @@ async fn the_last_flush_after_an_outage_leaves_no_rows() {
 async fn earlier_flushes_do_not_use_up_the_last_one() {
     for seed in 0..cases(4, 200) {
         for (rows, writes) in [(1, false), (12, false), (300, true)] {
-            let (queue, database, _run) = start(seed, rows);
+            let (queue, database, _task) = start(seed, rows);
             serve(&queue, writes, true).await;
             database.0.lock().locked = 0..0;
 
@@ -118,7 +118,7 @@ async fn earlier_flushes_do_not_use_up_the_last_one() {
 #[tokio::test(start_paused = true)]
 async fn close_does_not_wait_for_the_pause_between_flushes() {
     for seed in 0..cases(4, 200) {
-        let (queue, database, _run) = start(seed, 40);
+        let (queue, database, _task) = start(seed, 40);
         serve(&queue, true, true).await;
         database.0.lock().locked = 0..0;
         assert!(queue.close(200 * MS).await.is_ok(), "seed {seed}");
@@ -127,7 +127,7 @@ async fn close_does_not_wait_for_the_pause_between_flushes() {
 
 #[tokio::test(start_paused = true)]
 async fn a_flush_also_retries_a_call_that_was_about_to_fail() {
-    let (queue, database, _run) = start(0, 1);
+    let (queue, database, _task) = start(0, 1);
     sleep(OUTAGE).await;
     database.0.lock().time_to_fail = 500 * MS;
 
@@ -140,7 +140,7 @@ async fn a_flush_also_retries_a_call_that_was_about_to_fail() {
 #[tokio::test(start_paused = true)]
 async fn rows_that_stay_locked_do_not_hold_up_the_last_flush() {
     for seed in 0..cases(4, 200) {
-        let (queue, database, _run) = start(seed, 40);
+        let (queue, database, _task) = start(seed, 40);
         serve(&queue, true, false).await;
         database.0.lock().locked = 0..10;
         assert_eq!(queue.flush_within(SEC).await.unwrap_err().pending, 10, "seed {seed}");
@@ -150,7 +150,7 @@ async fn rows_that_stay_locked_do_not_hold_up_the_last_flush() {
 #[tokio::test(start_paused = true)]
 async fn one_flush_or_close_retries_a_row_only_once() {
     for closes in [false, true] {
-        let (queue, database, _run) = start(0, 1);
+        let (queue, database, _task) = start(0, 1);
         sleep(OUTAGE).await;
 
         let before = database.0.lock().failed_calls;
@@ -165,7 +165,7 @@ async fn a_failed_early_retry_does_not_delay_the_usual_one() {
     for seed in 0..cases(10, 200) {
         let mut waits = Vec::new();
         for flushes in [false, true] {
-            let (queue, database, _run) = start(seed, 1);
+            let (queue, database, _task) = start(seed, 1);
             sleep(OUTAGE).await;
 
             let start = Instant::now();
@@ -193,7 +193,7 @@ async fn a_flush_in_each_request_adds_few_calls_to_an_outage() {
     {
         let mut calls = Vec::new();
         for flushes in [false, true] {
-            let (queue, database, _run) = start(seed, rows);
+            let (queue, database, _task) = start(seed, rows);
             serve(&queue, writes, flushes).await;
 
             let State { failed_calls, most_attempts, .. } = *database.0.lock();
