@@ -91,6 +91,22 @@ async fn after_the_last_handle_the_task_writes_all_rows_and_ends() {
     }
 }
 
+/// The call's reply and the timeout of `close` are due at the same time.
+#[tokio::test(start_paused = true)]
+async fn the_task_does_not_poll_the_store_after_close_has_timed_out() {
+    let database = Database::default();
+    let options = Mode::Ordered.builder().clock(tokio_clock());
+    let (queue, task) = build_with_task(options, database.clone());
+    queue.put(1, ()).unwrap();
+    let mut close = started(queue.close(20 * MS));
+    let mut task = started(task);
+    sleep(20 * MS).await;
+
+    assert!(close.poll().is_pending() && task.poll().is_ready());
+    assert_matches!(close.poll(), Poll::Ready(Err(error)) if error.unwritten.len() == 1);
+    assert_eq!(database.rows(), 0);
+}
+
 /// With this backoff, `close` would be too late if the canceled call counted as a failure.
 #[tokio::test(start_paused = true)]
 async fn close_takes_the_place_of_an_aborted_task() {
