@@ -198,6 +198,47 @@ fn an_mp4_file_is_refused_if_its_tables_lose_a_frame() {
 }
 
 #[test]
+fn an_mp4_file_may_have_a_track_without_tables() {
+    // Android writes this for a track that has got no samples, such as a muted microphone.
+    let media = [boxed("hdlr", b"\0\0\0\0\0\0\0\0soun"), boxed("minf", &boxed("stbl", b""))];
+    let silent = [boxed("tkhd", &numbers(&[0, 0, 0, 1])), boxed("mdia", &media.concat())];
+    let tracks = [track("vide", DATA, 1, &[6, 1]), boxed("trak", &silent.concat())];
+
+    assert_eq!(cleaned_data(mp4(b"pixelshome", &tracks)).unwrap(), b"pixels\0\0\0\0"[..]);
+    assert_eq!(cleaned_data(mp4(b"pixelshome", &tracks[1..])), Err(MediaError::Damaged));
+}
+
+#[test]
+fn an_mp4_file_keeps_sound_whose_table_understates_its_size() {
+    // The table counts only one of the two channels, and ffmpeg follows the description instead.
+    let cleaned = cleaned_data(mp4(b"laughterhome", &[track("soun", DATA, 2, &[2, 2])]));
+    assert_eq!(cleaned.unwrap(), b"laughter\0\0\0\0"[..]);
+}
+
+#[test]
+fn an_mp4_file_loses_its_dates_and_the_names_of_its_tracks() {
+    let file = |date: &[u8], name: &[u8]| {
+        let header = |kind, version: u8| {
+            let dates = date.repeat(2 << version);
+            boxed(kind, &[&[version, 0, 0, 0], &dates[..], b"time"].concat())
+        };
+        let handler = boxed("hdlr", &[&[0; 8], &b"soun"[..], &[0; 12], name].concat());
+        let media = [header("mdhd", 1), handler, boxed("minf", &boxed("stbl", b""))];
+        let named = boxed("trak", &[header("tkhd", 0), boxed("mdia", &media.concat())].concat());
+        mp4(b"pixels", &[header("mvhd", 0), named, track("vide", DATA, 1, &[6, 1])])
+    };
+    assert_eq!(Format::Mp4.clean(file(b"date", b"home")).unwrap(), file(&[0; 4], &[0; 4]));
+}
+
+#[test]
+fn an_encrypted_mp4_file_is_refused() {
+    let mut file = mp4(b"pixels", &[track("vide", DATA, 1, &[6, 1])]);
+    let codec = file.array_windows().position(|kind| kind == b"sowt").unwrap();
+    file[codec..][..4].copy_from_slice(b"encv");
+    assert_eq!(cleaned_data(file), Err(MediaError::UnknownFormat));
+}
+
+#[test]
 fn a_webm_recording_may_be_cut_off() {
     let file = video(b"pixels");
     let cut = &file[..file.len() - 2];

@@ -35,7 +35,7 @@ pub(super) struct Plan {
     private: Vec<Range<usize>>,
     /// The content of the boxes that hold data, of which only the needed ranges are kept.
     data: Vec<Range<usize>>,
-    /// The content of the boxes that are not kept.
+    /// The content of the boxes and fields that are not kept.
     erased: Vec<Range<usize>>,
     /// The offsets of the types that become [`FREE`].
     freed: Vec<usize>,
@@ -122,6 +122,12 @@ impl Plan {
     pub(super) fn erase(&mut self, part: Part<'_>) -> Result<()> {
         self.free(part.start + 4)?;
         push(&mut self.erased, part.range())
+    }
+
+    /// Overwrites a range of a box's content, as far as the box has it.
+    pub(super) fn erase_fields(&mut self, part: Part<'_>, fields: Range<usize>) -> Result<()> {
+        let offset = |position: usize| (part.range().start + position).min(part.end);
+        push(&mut self.erased, offset(fields.start)..offset(fields.end))
     }
 
     /// Erases the children of `parent`, except for those of these kinds.

@@ -30,6 +30,7 @@ pub(super) type Tracks = HashMap<usize, Track>;
 
 pub(super) fn read(movie: Part<'_>, plan: &mut Plan) -> Result<Tracks> {
     plan.erase_others(movie, &[b"mvhd", b"mvex", b"trak"])?;
+    erase_dates_and_names(movie, plan)?;
 
     let mut tracks = Tracks::new();
     for track in movie.children()?.into_iter().filter(|part| part.kind == *b"trak") {
@@ -66,6 +67,8 @@ fn read_track(track: Part<'_>, plan: &mut Plan) -> Result<()> {
     plan.erase_others(media, &[b"mdhd", b"hdlr", b"elng", b"minf"])?;
     plan.erase_others(information, &[b"vmhd", b"smhd", b"nmhd", b"hdlr", b"dinf", b"stbl"])?;
     plan.erase_others(tables, &NEEDED_TABLES)?;
+    erase_dates_and_names(track, plan)?;
+    erase_dates_and_names(media, plan)?;
 
     // Players would look for the tracks of time codes and chapter titles, which are gone.
     if let Some(references) = track.optional(b"tref")? {
@@ -76,6 +79,11 @@ fn read_track(track: Part<'_>, plan: &mut Plan) -> Result<()> {
         }
     }
 
+    // Android writes no tables for a track that has got no samples.
+    if tables.content.is_empty() {
+        return Ok(());
+    }
+
     // An encrypted track needs further boxes, and data that its chunks do not cover.
     let descriptions = tables.child(b"stsd")?.skip(8)?.children()?;
     if descriptions.iter().any(|it| matches!(&it.kind, b"encv" | b"enca")) {
@@ -83,6 +91,20 @@ fn read_track(track: Part<'_>, plan: &mut Plan) -> Result<()> {
     }
     let is_sound = media.child(b"hdlr")?.skip(8)?.content.starts_with(b"soun");
     keep_chunks(tables, Sizes::read(tables, is_sound)?, plan)
+}
+
+/// Erases the date of the recording and the name of a track from the headers in `parent`.
+fn erase_dates_and_names(parent: Part<'_>, plan: &mut Plan) -> Result<()> {
+    for header in parent.children()? {
+        let fields = match (&header.kind, header.content.first()) {
+            (b"mvhd" | b"tkhd" | b"mdhd", Some(1)) => 4..20,
+            (b"mvhd" | b"tkhd" | b"mdhd", _) => 4..12,
+            (b"hdlr", _) => 24..header.content.len(),
+            _ => continue,
+        };
+        plan.erase_fields(header, fields)?;
+    }
+    Ok(())
 }
 
 fn keep_chunks(tables: Part<'_>, mut sizes: Sizes<'_>, plan: &mut Plan) -> Result<()> {
@@ -134,11 +156,16 @@ impl<'a> Sizes<'a> {
         let size = take_number(&mut table, 4)?;
         let samples_left = take_number(&mut table, 4)?;
 
+        let described = || sound_layout(tables.child(b"stsd")?.skip(8)?.take_child()?);
         let layout = match size {
             bits @ (8 | 16) if is_compact => Layout::Listed { table, width: bits / 8 },
             _ if is_compact => return Err(MediaError::UnknownFormat),
             0 => Layout::Listed { table, width: 4 },
-            1 if is_sound => sound_layout(tables.child(b"stsd")?.skip(8)?.take_child()?)?,
+            1 if is_sound => described()?,
+            // If the table understates uncompressed samples, players follow the description.
+            _ if is_sound && let Ok(Layout::Packets { samples: 1, bytes }) = described() => {
+                Layout::Packets { samples: 1, bytes: bytes.max(size) }
+            }
             bytes => Layout::Packets { samples: 1, bytes },
         };
         Ok(Self { samples_left, layout })
