@@ -1,18 +1,21 @@
 //! The life of a queue's task: how it starts, how it ends, and what `close` does once it is gone.
 
-use std::assert_matches;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::{Arc, Barrier};
 use std::task::Poll;
 use std::time::Duration;
+use std::{assert_matches, thread};
 
+use futures_executor::block_on;
 use futures_util::FutureExt;
+use futures_util::lock::Mutex;
 use tokio::runtime::Builder;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use voussoir_cache::write_behind::{
-    BatchError, PutError, Store, Write, WriteBehind, WriteBehindBuilder, WriteError,
+    BatchError, FlushError, PutError, Store, Write, WriteBehind, WriteBehindBuilder, WriteError,
 };
+use voussoir_core::ManualClock;
 
 use crate::support::{Mode, SEC, all_modes, build_with_task, started, tokio_clock};
 
@@ -105,6 +108,80 @@ async fn the_task_does_not_poll_the_store_after_close_has_timed_out() {
     assert!(close.poll().is_pending() && task.poll().is_ready());
     assert_matches!(close.poll(), Poll::Ready(Err(error)) if error.unwritten.len() == 1);
     assert_eq!(database.rows(), 0);
+}
+
+/// A store whose calls take turns on one connection, and block their thread.
+struct Blocking {
+    /// The keys that the store has received.
+    connection: Arc<Mutex<Vec<u32>>>,
+    /// The first call waits here twice, so that the test can act in between.
+    pause: Arc<Barrier>,
+    result: Result<(), &'static str>,
+}
+
+impl Store<u32, ()> for Blocking {
+    type Error = &'static str;
+
+    async fn write_batch(&self, writes: &[Write<u32, ()>]) -> Result<(), BatchError<Self::Error>> {
+        let mut keys = self.connection.lock().await;
+        if keys.is_empty() {
+            self.pause.wait();
+            self.pause.wait();
+        }
+        keys.extend(writes.iter().map(|write| write.key));
+        Ok(self.result?)
+    }
+
+    fn is_permanent(_: &Self::Error) -> bool {
+        true
+    }
+}
+
+/// Lets `close` time out during the first of three calls. Returns its error, and the keys that the
+/// store has received.
+fn close_during_a_blocking_call(
+    mode: Mode,
+    result: Result<(), &'static str>,
+) -> (FlushError<u32, ()>, Vec<u32>) {
+    let clock = ManualClock::new();
+    let connection = Arc::new(Mutex::new(Vec::new()));
+    let pause = Arc::new(Barrier::new(2));
+    let store = Blocking { connection: Arc::clone(&connection), pause: Arc::clone(&pause), result };
+    let (queue, mut task) = build_with_task(mode.builder().batch_size(1).clock(&clock), store);
+    (0..3).for_each(|key| queue.put(key, ()).unwrap());
+    let mut close = started(queue.close(SEC));
+
+    // In an unordered queue, a second call gets in line for the connection.
+    let busy = connection.try_lock().unwrap();
+    (0..2).for_each(|_| assert_eq!((&mut task).now_or_never(), None));
+    drop(busy);
+    let writer = thread::spawn(|| block_on(task));
+
+    pause.wait();
+    clock.advance(SEC);
+    assert!(close.poll().is_pending());
+    pause.wait();
+    writer.join().unwrap();
+
+    let Poll::Ready(Err(error)) = close.poll() else { panic!("`close` has handed nothing back") };
+    (error, connection.try_lock().unwrap().clone())
+}
+
+#[test]
+fn a_call_in_line_stays_unwritten_once_close_has_timed_out() {
+    let (_, received) = close_during_a_blocking_call(Mode::Unordered, Ok(()));
+    assert_eq!(received, [0]);
+}
+
+#[test]
+fn a_reply_counts_until_close_hands_its_changes_back() {
+    for (mode, result) in all_modes().flat_map(|mode| [(mode, Ok(())), (mode, Err("invalid"))]) {
+        let (error, _) = close_during_a_blocking_call(mode, result);
+
+        let unwritten: Vec<_> = error.unwritten.iter().map(|write| write.key).collect();
+        assert_eq!(unwritten, [1, 2]);
+        assert_eq!(error.abandoned.len(), usize::from(result.is_err()));
+    }
 }
 
 /// With this backoff, `close` would be too late if the canceled call counted as a failure.
