@@ -27,6 +27,7 @@ pub(crate) fn read(file: &str, text: &str) -> Result<Config, String> {
     let mut document: Value = toml::from_str(text)
         .map_err(|error| describe(file, text, error.span().unwrap_or_default(), error.message()))?;
     let own_sections = document["route"].as_array().cloned().unwrap_or_default();
+    let all_routes = document["all_routes"].clone();
     defaults::add(&mut document);
 
     let value = |option: &str| option.split('.').fold(&document, |it, key| &it[key]).to_string();
@@ -39,6 +40,10 @@ pub(crate) fn read(file: &str, text: &str) -> Result<Config, String> {
     // What a route inherits from `[all_routes]` was not decided for it, so it makes no exception.
     for (route, own) in config.routes.iter_mut().zip(&own_sections) {
         route.is_exception = own["auth"] == false || route.auth && own["scopes"] == json!([]);
+
+        let drops_auth = all_routes["auth"] == true && !route.needs_identity();
+        let drops_scopes = !all_routes["scopes"][0].is_null() && route.scopes.is_empty();
+        route.overrides_all_routes = if route.auth { drops_scopes } else { drops_auth };
     }
     Ok(Config { fixed, ..config })
 }

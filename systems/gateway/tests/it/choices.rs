@@ -10,6 +10,7 @@ use crate::support::{KEY, Upstream, get};
 
 const ADMIN: &str = "path = '/admin/*'\nauth = true";
 const SHOP_ADMIN: &str = "path = '/admin/*'\nauth = true\nhost = 'shop.test'";
+const STAFF: &str = "path = '/admin/*'\nauth = true\nheaders.x-site = 'staff'";
 const CANARY: &str = "path = '/admin/*'\nheaders.x-canary = '1'\nto = 'next'";
 
 /// Returns the error for a file with these routes, if any. The clusters `default` and `next` each
@@ -36,7 +37,6 @@ fn error(routes: &[&str]) -> Option<String> {
 fn a_route_that_clients_can_choose_must_say_auth_false() {
     const HEADERS: &str = "other headers";
     const HOST: &str = "another `Host`";
-    const STAFF: &str = "path = '/admin/*'\nauth = true\nheaders.x-site = 'staff'";
 
     // `OPEN` marks the route at fault.
     let cases: &[(&[&str], &str)] = &[
@@ -77,6 +77,64 @@ fn a_route_that_clients_can_choose_must_say_auth_false() {
         assert_eq!(edited("", "auth = true\n"), None, "{routes:?}");
         assert!(edited("auth = false", "").is_some(), "{routes:?} inherits the exception");
         assert!(edited("", "scopes = []\n").is_some(), "{routes:?} is public without saying so");
+    }
+}
+
+/// The values of `[all_routes]`, each with the line that a route then needs to require less.
+const OVERRIDES: [(&str, &str); 3] = [
+    ("auth = true", "auth = false"),
+    ("auth = true\nscopes = ['admin']", "auth = false\nscopes = []"),
+    ("auth = true\nscopes = ['admin']", "scopes = []"),
+];
+
+/// Like [`error`], but with `[all_routes]`, and with `line` in place of each `OPEN`.
+fn error_under((all_routes, line): (&str, &str), routes: &[&str]) -> Option<String> {
+    let line = format!("{line}\n");
+    let routes: Vec<_> = routes.iter().map(|it| it.replace("OPEN", &line)).collect();
+    error_with(TWO_SERVERS, all_routes, &routes.iter().map(String::as_str).collect::<Vec<_>>())
+}
+
+#[test]
+fn overriding_all_routes_opens_no_narrower_path() {
+    const WWW: &str = "OPENhost = 'www.test'";
+    const COPY: &str = "OPENpath = '/admin/*'";
+    let shop = format!("{WWW}\npath = '/shop/*'\nreplace_prefix = '/'");
+    let shop_copy = format!("{WWW}\npath = '/shop/admin/*'\nreplace_prefix = '/admin'");
+
+    // The routes, and the copy that the message advises putting before the open one.
+    for (routes, copy) in [
+        ([SHOP_ADMIN, "OPEN"], COPY),
+        ([STAFF, "OPEN"], COPY),
+        ([WWW, SHOP_ADMIN], &format!("{COPY}\nhost = 'www.test'")),
+        ([SHOP_ADMIN, &shop], &shop_copy),
+    ] {
+        let at_fault = routes.iter().position(|route| route.contains("OPEN")).unwrap();
+        for style in OVERRIDES {
+            let error = error_under(style, &routes).unwrap_or_else(|| panic!("{routes:?} loads"));
+            assert!(error.contains("in the copy instead\n"), "{routes:?}: {error}");
+
+            for copy in [copy, &copy.replace("OPEN", "")] {
+                let mut edited = routes.to_vec();
+                edited.insert(at_fault, copy);
+                assert_eq!(error_under(style, &edited), None, "{edited:?}");
+            }
+        }
+    }
+
+    let error = error_under(OVERRIDES[0], &["path = '/admin/*'\nmethods = ['GET']", "OPEN"]);
+    assert!(error.unwrap().contains("another method"));
+}
+
+#[test]
+fn overriding_all_routes_opens_no_protected_site() {
+    for (protected, other) in [
+        ("host = 'admin.test'", "OPENhost = 'www.test'"),
+        ("headers.x-site = 'staff'", "OPENheaders.x-site = 'shop'"),
+        ("methods = ['GET']", "OPENmethods = ['POST']"),
+    ] {
+        let error = error_under(OVERRIDES[0], &[protected, "OPEN"]).expect(protected);
+        assert!(error.contains("`host`, `headers`, or `methods`"), "{error}");
+        assert_eq!(error_under(OVERRIDES[0], &[protected, other]), None, "{other}");
     }
 }
 
@@ -152,6 +210,14 @@ fn ordinary_safe_files_load() {
 
     for routes in cases {
         assert_eq!(error(routes), None, "{routes:?}");
+
+        let with_marker = |route: &&str| {
+            let is_public = !route.contains("auth") && !route.contains("scopes");
+            format!("{}{route}", if is_public { "OPEN" } else { "" })
+        };
+        let routes: Vec<_> = routes.iter().map(with_marker).collect();
+        let routes: Vec<_> = routes.iter().map(String::as_str).collect();
+        assert_eq!(error_under(OVERRIDES[0], &routes), None, "{routes:?}");
     }
 }
 

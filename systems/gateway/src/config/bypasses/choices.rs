@@ -8,7 +8,7 @@ use super::{
     sent_paths, swap_prefix,
 };
 use crate::config::error::InvalidOption;
-use crate::config::route::METHODS;
+use crate::config::route::{METHODS, lowercase};
 use crate::config::{Config, Route};
 
 /// Two sets of requests for the same pages, each written as the route that matches exactly them.
@@ -19,11 +19,20 @@ struct Detour {
     chosen: Route,
 }
 
+/// Why a route that overrides `[all_routes]` gets a detour's requests without having named them.
+#[derive(Clone, Copy)]
+enum CatchAll {
+    /// Its path is wider, as `/*` is than `/admin/*`.
+    WiderPath,
+    /// Both routes are for all paths, and this one gets whatever the protected one leaves.
+    Fallback,
+}
+
 /// Refuses a route that a client can choose instead of one that requires more credentials, unless
 /// the route says that it is an exception.
 pub(in crate::config) fn check_choices(index: usize, config: &Config) -> Result<(), InvalidOption> {
     let route = &config.routes[index];
-    if route.is_exception {
+    if route.is_exception && !route.overrides_all_routes {
         return Ok(());
     }
 
@@ -33,9 +42,14 @@ pub(in crate::config) fn check_choices(index: usize, config: &Config) -> Result<
         let to_same_servers = detour_to_same_servers(route, protected, config);
 
         for detour in to_variant.into_iter().chain(to_same_servers) {
+            let catch_all = detour.catch_all(route, protected, at < index);
+            if route.is_exception && catch_all.is_none() {
+                continue;
+            }
+
             let methods = detour.open_methods(index, at, config);
             if !methods.is_empty() {
-                let message = advice(route, protected, &detour.chosen.path, &methods);
+                let message = advice(route, protected, &detour.chosen.path, &methods, catch_all);
                 return Err(InvalidOption::new("name", message));
             }
         }
@@ -83,6 +97,21 @@ fn detour_to_same_servers(route: &Route, protected: &Route, config: &Config) -> 
 }
 
 impl Detour {
+    /// Under `[all_routes]` with `auth = true`, each public route says `auth = false`. In a
+    /// catch-all, that line therefore shows no intent to open the protected pages.
+    fn catch_all(&self, route: &Route, protected: &Route, is_later: bool) -> Option<CatchAll> {
+        if !route.overrides_all_routes {
+            return None;
+        }
+        if !lowercase(&self.chosen.path).covers(&route.lowercase_path()) {
+            return Some(CatchAll::WiderPath);
+        }
+
+        let has_all_paths = route.path.covers(&route.path.with_paths_below());
+        let is_fallback = is_later && overlaps(route, protected);
+        (route.path.depth() == 0 && has_all_paths && is_fallback).then_some(CatchAll::Fallback)
+    }
+
     /// Returns the methods with which the detour leads to the route at `index`, around the
     /// protected route at `protected`.
     fn open_methods(&self, index: usize, protected: usize, config: &Config) -> Vec<&'static str> {
@@ -120,7 +149,13 @@ impl Detour {
 }
 
 /// Describes how to close the detour that `route` offers to `path` with these methods.
-fn advice(route: &Route, protected: &Route, path: &PathPattern, methods: &[&str]) -> String {
+fn advice(
+    route: &Route,
+    protected: &Route,
+    path: &PathPattern,
+    methods: &[&str],
+    catch_all: Option<CatchAll>,
+) -> String {
     let name = &protected.name;
     let host = |route: &Route| route.host.as_deref().map(str::to_ascii_lowercase);
     let choice = if !methods.iter().any(|method| protected.has_method(method)) {
@@ -150,15 +185,24 @@ fn advice(route: &Route, protected: &Route, path: &PathPattern, methods: &[&str]
     };
 
     // `auth = false` would make a route public whose only protection is `auth = true`.
-    let exception = match (route.needs_identity(), route.scopes.is_empty()) {
-        (false, _) => "anyone may send those requests, write `auth = false` in this route",
-        (true, true) => "any key or token is enough for them, write `scopes = []` in this route",
+    let (condition, line) = match (route.needs_identity(), route.scopes.is_empty()) {
+        (false, _) => ("anyone may send those requests", "write `auth = false`"),
+        (true, true) => ("any key or token is enough for them", "write `scopes = []`"),
         (true, false) => {
-            "this route's `scopes` are enough for them, keep those and write `auth = false` in it"
+            ("this route's `scopes` are enough for them", "keep those and write `auth = false`")
         }
+    };
+    let exception = match catch_all {
+        None => format!("{line} in this route"),
+        Some(CatchAll::WiderPath) => format!("{line} in the copy instead"),
+        Some(CatchAll::Fallback) => format!(
+            "name them in this route with a `host`, `headers`, or `methods` that `{name}` does \
+             not match, or move `auth` and `scopes` from `[all_routes]` into the routes that \
+             need them"
+        ),
     };
     format!(
         "with {choice}, a client reaches this route instead of `{name}`, which protects \
-         `{path}`: {edit}; only if {exception}"
+         `{path}`: {edit}; only if {condition}, {exception}"
     )
 }
