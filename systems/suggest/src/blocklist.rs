@@ -8,7 +8,7 @@ use std::collections::HashSet;
 
 use crate::db::state::Version;
 use crate::secret::{Block, FormId, Secret};
-use crate::text::{self, Form, SIGNS};
+use crate::text::{self, Form};
 
 pub(crate) struct Blocklist {
     /// The database's `Version` that this list reflects. Operator commands increase that version.
@@ -35,14 +35,7 @@ impl Blocklist {
 
     /// Returns whether the phrase contains a blocked word or a blocked sequence of words.
     pub(crate) fn hides(&self, phrase: &str) -> bool {
-        if self.forms.is_empty() {
-            return false;
-        }
-
-        // A block of `c` hides `c++` too, but not the other way around.
-        let form = Form::of(phrase);
-        self.has_part_of(&form)
-            || form.letters.contains(SIGNS) && self.has_part_of(&Form::without_signs(phrase))
+        !self.forms.is_empty() && Form::of_phrase(phrase).iter().any(|form| self.has_part_of(form))
     }
 
     fn has_part_of(&self, Form { letters, borders }: &Form) -> bool {

@@ -67,7 +67,7 @@ impl Searches {
         let phrase = self.secret.phrase(&text);
         let search = Search {
             phrase,
-            form: self.secret.block(&text).form,
+            form: self.secret.form_of(&text),
             cookie: self.secret.pseudonym(user.cookie, phrase),
             address: self.secret.pseudonym(user.network, phrase),
             picked,

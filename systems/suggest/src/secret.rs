@@ -82,9 +82,15 @@ impl Secret {
         FormId(self.hash(letters))
     }
 
-    pub(crate) fn block(&self, text: &str) -> Block {
-        let letters = Form::of(text).letters;
-        Block { form: self.form(&letters), length: letters.len() }
+    /// Returns the hash that all spellings of a search share.
+    pub(crate) fn form_of(&self, text: &str) -> FormId {
+        self.form(&Form::of(text).letters)
+    }
+
+    /// Returns the ways in which a block of this text can be stored. A new block is the first.
+    pub(crate) fn blocks(&self, text: &str) -> [Block; 3] {
+        Form::of_block(text)
+            .map(|Form { letters, .. }| Block { form: self.form(&letters), length: letters.len() })
     }
 
     /// Returns a user's pseudonym for one phrase. `user` is the user's cookie or network address.

@@ -64,12 +64,12 @@ fn has_long_number(text: &str) -> bool {
 }
 
 /// The signs that make another word when they end one, as in `c++` and `c#`.
-pub(crate) const SIGNS: [char; 2] = ['+', '#'];
+const SIGNS: [char; 2] = ['+', '#'];
 
 /// The normalized form of a string, without case, accents, punctuation, and spaces.
 ///
 /// A stored block is the hash of a form, and cannot be migrated without its text. So a string must
-/// keep both of its forms in every release (`docs/COMPATIBILITY.md`), even if [`FOLD`] changes.
+/// keep all of its forms in every release (`docs/COMPATIBILITY.md`), even if [`FOLD`] changes.
 pub(crate) struct Form {
     pub(crate) letters: String,
     /// The positions in `letters` at which a word starts or ends, in ascending order.
@@ -79,33 +79,53 @@ pub(crate) struct Form {
 impl Form {
     /// Returns the form that keeps the [`SIGNS`] at the end of a word.
     pub(crate) fn of(text: &str) -> Self {
-        Self::new(text, &SIGNS)
+        Self::new(&FOLD.fold(text), &SIGNS)
     }
 
-    /// Returns the form in which `c++` is just `c`.
-    pub(crate) fn without_signs(text: &str) -> Self {
-        Self::new(text, &[])
+    /// Returns the forms in which a block can match a phrase. A sign in the phrase may be mere
+    /// punctuation, or may end the word before it, whatever spaces surround it. So `18 +videos` is
+    /// hidden by a block of `18 videos`, and by one of `18+`.
+    pub(crate) fn of_phrase(phrase: &str) -> Vec<Self> {
+        let text = FOLD.fold(phrase);
+        let mut forms = vec![Self::new(&text, &[])];
+        if text.contains(SIGNS) {
+            forms.extend(Self::with_signs(&text));
+        }
+        forms
     }
 
-    fn new(text: &str, signs: &[char]) -> Self {
+    /// Returns the forms in which a block of this text can be stored. A new block gets the first.
+    /// All keep the signs at the end of a word, so unblocking `c#` never finds a block of `c`.
+    pub(crate) fn of_block(text: &str) -> [Self; 3] {
         let text = FOLD.fold(text);
+        // Read `c ++` as `c++`.
+        let words = text.trim_end_matches(|c: char| c.is_whitespace() || SIGNS.contains(&c));
+        let ending = text[words.len()..].replace(char::is_whitespace, "");
+        Self::with_signs(&[words, &ending].concat())
+    }
+
+    /// Returns three forms of a folded text, each of which can keep more signs than the one before.
+    fn with_signs(text: &str) -> [Self; 3] {
+        [&without_joining_signs(text), text, &with_signs_as_endings(text)]
+            .map(|text| Self::new(text, &SIGNS))
+    }
+
+    /// `text` must be folded.
+    fn new(text: &str, signs: &[char]) -> Self {
         // If the string consists only of symbols, such as an emoji, keep the symbols. Otherwise,
         // `letters` would be empty.
         let has_words = text.contains(char::is_alphanumeric);
 
         let mut letters = String::new();
         let mut borders = vec![0];
-        let mut rest = &*text;
+        let mut rest = text;
         while let Some(c) = rest.chars().next() {
             rest = &rest[c.len_utf8()..];
             let start = letters.len();
             if c.is_alphanumeric() || !has_words && !c.is_whitespace() {
                 letters.push(c);
             }
-            // Thai, Japanese, and Chinese have no spaces, so each of their characters may start a
-            // word.
-            let is_word = matches!(c, '\u{e00}'..='\u{e7f}' | '\u{3040}'..='\u{9fff}');
-            if !c.is_alphanumeric() || is_word {
+            if !c.is_alphanumeric() || is_word(c) {
                 borders.extend([start, letters.len()]);
             }
 
@@ -121,6 +141,36 @@ impl Form {
         borders.dedup();
         Self { letters, borders }
     }
+}
+
+/// Thai, Japanese, and Chinese have no spaces, so each of their characters may start a word.
+fn is_word(character: char) -> bool {
+    matches!(character, '\u{e00}'..='\u{e7f}' | '\u{3040}'..='\u{9fff}')
+}
+
+/// Replaces each single sign that joins two words with a space, as in `иван+петров`. For `jane+doe`
+/// this changes no form, but [`word_ending`] must keep ignoring other alphabets.
+fn without_joining_signs(text: &str) -> String {
+    let joins_words = |at: usize| {
+        let precedes_word = text[at + 1..].starts_with(|c: char| c.is_alphabetic() && !is_word(c));
+        precedes_word && text[..at].ends_with(char::is_alphanumeric)
+    };
+    let replace = |(at, c)| if SIGNS.contains(&c) && joins_words(at) { ' ' } else { c };
+    text.char_indices().map(replace).collect()
+}
+
+/// Moves each sign to the end of the word before it, so that `apt #12` becomes `apt# 12`.
+fn with_signs_as_endings(text: &str) -> String {
+    let mut moved = String::with_capacity(text.len());
+    for character in text.chars() {
+        if SIGNS.contains(&character) {
+            moved.truncate(moved.trim_end().len());
+            moved.extend([character, ' ']);
+        } else {
+            moved.push(character);
+        }
+    }
+    moved
 }
 
 /// Returns the `signs` with which `text` begins, unless a single one joins two words, as in

@@ -16,8 +16,7 @@ use serde_json::{Value, json};
 
 use super::{MAX_BODY, pages};
 use crate::app::App;
-use crate::db;
-use crate::text::{self, Form};
+use crate::{db, text};
 
 /// How many tokens a command takes from its client's rate limit. The number is high because a
 /// command builds a new index or reads many rows.
@@ -65,19 +64,17 @@ async fn list(app: State<Arc<App>>, part: String) -> Answer {
 }
 
 async fn block(app: State<Arc<App>>, text: String) -> Answer {
-    let block = app.secret.block(not_empty(&text, "phrase")?);
+    let [block, ..] = app.secret.blocks(not_empty(&text, "phrase")?);
     finish(&app, db::blocks::add(&app.db, block).await?).await
 }
 
 async fn unblock(app: State<Arc<App>>, text: String) -> Answer {
     let text = not_empty(&text, "phrase")?;
-    let form = app.secret.block(text).form;
-    // A stored block of `c++` can have the form of `c`, and its hash does not say which it was.
-    let without_signs = app.secret.form(&Form::without_signs(text).letters);
+    let forms = app.secret.blocks(text).map(|block| block.form);
 
-    let is_changed = db::blocks::remove(&app.db, form).await?
-        || without_signs != form && db::blocks::remove(&app.db, without_signs).await?;
-    finish(&app, is_changed).await
+    let mut answer = finish(&app, db::blocks::remove_first(&app.db, &forms).await?).await?;
+    answer["hidden"] = app.suggestions.blocklist().hides(text).into();
+    Ok(answer)
 }
 
 /// Erases the phrase in the request body. With `?user`, the body is a user's cookie or IP address

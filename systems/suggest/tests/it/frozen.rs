@@ -3,8 +3,9 @@
 use std::fs;
 
 use reqwest::Client;
+use serde_json::json;
 use testing::frozen::{Sample, check_store};
-use testing::status;
+use testing::ok;
 
 use crate::{PROGRAM, suggest};
 
@@ -34,7 +35,11 @@ async fn a_block_that_was_stored_without_its_signs_can_be_removed() {
     let node = sample.resume(PROGRAM, &[]).await;
     assert!(suggest(&node, "vitamin").await.is_empty());
 
-    let unblock = Client::new().post(node.url("/unblock")).bearer_auth(key).body("c++");
-    assert_eq!(status(unblock).await, 200);
+    // The hash does not say whether `c` or `c++` was blocked, so only `c` lifts the block.
+    let unblock = |text| ok(Client::new().post(node.url("/unblock")).bearer_auth(&key).body(text));
+    assert_eq!(unblock("c++").await, json!({ "changed": false, "hidden": true }));
+    assert!(suggest(&node, "vitamin").await.is_empty());
+
+    assert_eq!(unblock("c").await["changed"], true);
     assert_eq!(suggest(&node, "vitamin").await, ["zebra vitamin c"]);
 }
