@@ -94,6 +94,18 @@ async fn publishing_by_link_rejects_cookies_cross_site_requests_and_head() {
 }
 
 #[tokio::test]
+async fn backslash_n_is_a_line_break_only_in_the_message_parameter() {
+    let system = System::start("", &[]).await;
+    for (request, message) in [
+        (system.request("POST /NAME").header("message", r"a\nb\nc"), "a\nb\nc"),
+        (system.request("POST /NAME?m=a%5Cnb"), "a\nb"),
+        (system.request("POST /NAME").body(r"C:\new"), r"C:\new"),
+    ] {
+        assert_eq!(answer(request).await.1["message"], message);
+    }
+}
+
+#[tokio::test]
 async fn empty_fields_of_a_published_message_are_treated_as_missing() {
     let system = System::start("", &[]).await;
     let message = json!({ "topic": system.user, "priority": 0, "delay": "", "attach": null });

@@ -95,7 +95,8 @@ async fn publish(
     unsupported::check(&others, parameters)?;
 
     let title = title.or_else(|| parameters.get(&["title", "t"])).unwrap_or_default();
-    let text = message.or_else(|| parameters.get(&["message", "m"]));
+    // A header cannot contain a line break, so ntfy lets this parameter spell one as `\n`.
+    let text = message.or_else(|| Some(parameters.get(&["message", "m"])?.replace(r"\n", "\n")));
     let text = text.unwrap_or_else(|| "triggered".to_owned());
     let priority = match priority {
         None | Some(0) => {
