@@ -183,6 +183,7 @@ fn tracks(streams: &[&Value], kind: &str) -> Result<Vec<Track>, Failure> {
         stream: stream["index"].as_u64().unwrap_or(0),
         start: 0.0,
         language: stream["tags"]["language"].as_str().filter(is_plain).unwrap_or("und").to_owned(),
+        codec: stream["codec_name"].as_str().unwrap_or_default().to_owned(),
     };
     Ok(streams.iter().map(track).collect())
 }

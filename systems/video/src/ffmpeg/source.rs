@@ -71,6 +71,9 @@ pub(super) struct Track {
     /// The time of the first packet, in seconds.
     pub(super) start: f64,
     pub(super) language: String,
+    /// ffmpeg's name for the track's format, such as `webvtt`.
+    #[serde(default)]
+    pub(super) codec: String,
 }
 
 impl Source {
@@ -122,7 +125,12 @@ impl Source {
 
         Self {
             picture,
-            audio: vec![Track { stream: 1, start: 0.0, language: "und".to_owned() }],
+            audio: vec![Track {
+                stream: 1,
+                start: 0.0,
+                language: "und".into(),
+                codec: "aac".into(),
+            }],
             subtitles: Vec::new(),
             seconds: seconds.into(),
             frame_rate: frame_rate.into(),

@@ -8,8 +8,25 @@ const TAGS: [&str; 6] = ["<b>", "</b>", "<i>", "</i>", "<u>", "</u>"];
 
 const ARROW: &str = "-->";
 
+/// Returns the encoder for a track with this codec. ffmpeg converts all subtitles through ASS, and
+/// leaves that format's escape sequences in the text, so a track that needs no conversion is copied.
+pub(super) fn encoder(codec: &str) -> &'static str {
+    if codec == "webvtt" { "copy" } else { "webvtt" }
+}
+
+/// Returns the file to publish, given the one that ffmpeg has made of a track with this codec.
+pub(super) fn repair(file: &str, codec: &str) -> String {
+    match codec {
+        "webvtt" => file.to_owned(),
+        "ass" | "ssa" => {
+            escape(&file.replace(r"\h", "\u{a0}").replace(r"\{", "{").replace(r"\}", "}"))
+        }
+        _ => escape(file),
+    }
+}
+
 /// Returns ffmpeg's file with the text of each cue escaped.
-pub(super) fn escape(file: &str) -> String {
+fn escape(file: &str) -> String {
     let mut escaped = String::with_capacity(file.len());
     let mut follows_empty_line = false;
 

@@ -83,7 +83,7 @@ async fn keep_readable_subtitles(
     let mut languages = Vec::new();
     let mut warnings = Vec::new();
 
-    for (at, Track { language, .. }) in tracks.iter().enumerate() {
+    for (at, Track { language, codec, .. }) in tracks.iter().enumerate() {
         let file = directory.join(media::subtitles(at));
         if fs::metadata(&file).await?.len() > MAX_SUBTITLES {
             return Err(Failure::file(format!(
@@ -96,7 +96,7 @@ async fn keep_readable_subtitles(
 
         if let Ok(text) = str::from_utf8(&content) {
             let kept = directory.join(media::subtitles(languages.len()));
-            fs::write(kept, subtitles::escape(text)).await?;
+            fs::write(kept, subtitles::repair(text, codec)).await?;
             languages.push(language.clone());
         } else {
             warnings.push(format!(
@@ -136,7 +136,9 @@ async fn thumbnails(directory: &Path, source: &Source, limits: Limits) -> Result
 fn command(source: &Source, renditions: &[Rendition]) -> Vec<String> {
     let mut outputs = vec![segments(source, renditions), plain(source, renditions[0])];
     for (number, track) in source.subtitles.iter().enumerate() {
-        outputs.push(format!("-map 0:{} {}", track.stream, media::subtitles(number)));
+        let encoder = subtitles::encoder(&track.codec);
+        let file = media::subtitles(number);
+        outputs.push(format!("-map 0:{} -c:s {encoder} {file}", track.stream));
     }
 
     // These options apply to every output. They strip the metadata, in which phones store the

@@ -88,3 +88,38 @@ async fn subtitles_keep_their_text_or_the_owner_is_told() {
     let cues = json!(CUES.map(|(_, html)| html)).to_string();
     client("video-warnings.mjs", &[&node.url(""), text(&video["id"]), warning, &cues]);
 }
+
+/// ffmpeg converts subtitles through ASS, which has `\h` for a hard space, and `\{` for a brace.
+#[tokio::test]
+async fn subtitles_show_no_escape_sequences_of_ffmpeg() {
+    const ASS: &str = "[Script Info]\nScriptType: v4.00+\n[Events]\n\
+        Format: Layer, Start, End, Style, Name, MarginL, MarginR, MarginV, Effect, Text\n\
+        Dialogue: 0,0:00:00.00,0:00:01.00,Default,,0,0,0,,";
+    const VTT: &str = "WEBVTT\n\n00:00.000 --> 00:01.000\n";
+    const SRT: &str = "1\n00:00:00,000 --> 00:00:01,000\n";
+    let in_vtt = r"<v Ada>5&nbsp;km {x} &lt;b&gt; C:\home\new";
+
+    // The file, its beginning, the text of its cue, and the published text.
+    let tracks = [
+        ("a.vtt", VTT, in_vtt, in_vtt),
+        ("a.ass", ASS, r"5\hkm \{x\}", "5\u{a0}km {x}"),
+        ("a.srt", SRT, r"C:\home {x}", r"C:\home {x}"),
+    ];
+    let directory = Data::local();
+    for (name, head, cue, _) in tracks {
+        fs::write(directory.directory().join(name), format!("{head}{cue}\n")).unwrap();
+    }
+    let arguments = format!(
+        "{TINY} -i {{}}/a.vtt -i {{}}/a.ass -i {{}}/a.srt -map 0 -map 1 -map 2 -map 3 \
+         -c:s copy a.mkv"
+    );
+    let Some(file) = clip_in(&directory, &arguments) else { return };
+    let (node, _worker) = start_nodes(&new_data(), &[]);
+    let video = User::new(&node, "ada").await.publish("Signs", &file).await;
+
+    for (at, (name, .., expected)) in tracks.into_iter().enumerate() {
+        let path = format!("{}subtitles-{at}.vtt", text(&video["files"]));
+        let published = String::from_utf8(download(&node, &path).await).unwrap();
+        assert_eq!(published.trim_end().lines().last(), Some(expected), "{name}");
+    }
+}
