@@ -34,6 +34,9 @@ pub(super) struct Processes {
     /// The address and the process of each node. A restart replaces the process, but keeps the
     /// address.
     children: Mutex<Vec<(NodeId, Child)>>,
+    /// The nodes that the user has cut off from the others. A new process knows nothing of that, so
+    /// the launcher tells it.
+    cut_off: Mutex<Vec<NodeId>>,
 }
 
 /// An action that the user requests with a button on the cluster's web page. Nodes are identified
@@ -59,7 +62,12 @@ impl Processes {
     pub(super) async fn start(options: Options) -> Result<Self, Error> {
         std::fs::create_dir_all(&options.data)?;
         let list = options.data.join(LIST);
-        let this = Self { options, peers: Peers::default(), children: Mutex::default() };
+        let this = Self {
+            options,
+            peers: Peers::default(),
+            children: Mutex::default(),
+            cut_off: Mutex::default(),
+        };
 
         if list.try_exists()? {
             let nodes = serde_json::from_str::<Vec<_>>(&text_file::read(&list)?);
@@ -141,23 +149,45 @@ impl Processes {
                     self.spawn(node(index)?, "--join", &nodes)?;
                 }
                 self.wait_for(node(index)?).await?;
+                self.keep_partition().await;
             }
             Action::Leave(index) => {
                 let request = Request::Remove { nodes: vec![node(index)?.clone()], force: false };
                 let running = nodes.iter().find(|node| self.runs(node)).ok_or("no node runs")?;
                 admin::call(&self.peers, running, request).await?;
             }
-            Action::Join => self.add_node(&nodes).await?,
+            Action::Join => {
+                self.add_node(&nodes).await?;
+                self.keep_partition().await;
+            }
             Action::Partition(group) => {
-                for (index, node) in nodes.iter().enumerate() {
-                    let is_apart = |other: &usize| group.contains(other) != group.contains(&index);
-                    let apart = (0..nodes.len()).filter(is_apart).map(|at| nodes[at].clone());
-                    // Ignore errors, because a node that is not running has no connections to cut.
-                    let _ = self.peers.call(node, Request::CutOff(apart.collect())).await;
-                }
+                let group = group.iter().filter_map(|&index| nodes.get(index).cloned());
+                *self.cut_off.lock() = group.collect();
+                self.announce_partition().await;
             }
         }
         Ok(())
+    }
+
+    /// Extends the partition, if there is one, to a process that has just started. A new node is on
+    /// the side of those that were not cut off.
+    async fn keep_partition(&self) {
+        if !self.cut_off.lock().is_empty() {
+            self.announce_partition().await;
+        }
+    }
+
+    /// Tells each node which of the others it cannot reach.
+    async fn announce_partition(&self) {
+        let nodes = self.all();
+        let group = self.cut_off.lock().clone();
+
+        for node in &nodes {
+            let apart = nodes.iter().filter(|other| group.contains(other) != group.contains(node));
+            let request = Request::CutOff(apart.cloned().collect());
+            // Ignore errors, because a node that is not running has no connections to cut.
+            let _ = self.peers.call(node, request).await;
+        }
     }
 
     async fn add_node(&self, nodes: &[NodeId]) -> Result<(), Error> {

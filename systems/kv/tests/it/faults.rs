@@ -198,6 +198,28 @@ async fn nodes_exit_when_the_launcher_is_killed() {
 }
 
 #[tokio::test]
+async fn a_partition_also_holds_for_nodes_that_start_during_it() {
+    let cluster = Cluster::start_with(&["--nodes", "3"]).await;
+    cluster.kill(0).await;
+    cluster.act(json!({ "partition": [0] })).await;
+    cluster.restart(0).await;
+    cluster.act(json!("join")).await;
+
+    until("the first node and the new one miss the other side", async || {
+        let nodes = cluster.nodes().await;
+        let misses = |from: usize, to: usize| {
+            let down = nodes.get(from).and_then(|node| node["status"]["down"].as_array());
+            down.is_some_and(|down| down.contains(&nodes[to]["node"]))
+        };
+        misses(0, 1) && misses(3, 0) && !misses(3, 1)
+    })
+    .await;
+
+    cluster.act(json!({ "partition": [] })).await;
+    cluster.until_all_up(4).await;
+}
+
+#[tokio::test]
 async fn both_sides_of_a_partition_accept_writes_and_merge_them_without_loss() {
     let cluster = Cluster::start().await;
     let (key, left, right) = cluster.key_on_both_sides().await;
