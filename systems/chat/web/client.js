@@ -37,19 +37,14 @@ async function retry(action) {
 // session cookie identifies the user.
 async function request(path, { token, headers, ...options } = {}) {
   if (token) headers = { ...headers, authorization: `Bearer ${token}` };
-  const response = await fetchResponse(path, { ...options, headers }).catch(() => {
-    throw NO_CONNECTION;
-  });
+  const response = await fetchResponse(path, { ...options, headers });
   if (response.ok) return response;
 
   // If the session has ended, the page is about to reload, so keep the outbox as it is until then.
   const isReloading = response.status === 401 && !token;
-  const { message } = await readError(response);
-  throw { message, temporary: isReloading || isTemporaryStatus(response.status) };
+  const { message, temporary } = await readError(response);
+  throw { message, temporary: temporary || isReloading };
 }
-
-// 507 means that the user's quota is used up, so unlike other server errors, it is not retried.
-const isTemporaryStatus = (status) => status === 429 || (status >= 500 && status !== 507);
 
 // Returns the items of `firstPage` and of the pages after it, and stops once it has `maxItems`.
 // `loadPageAfter` gets the id of the last item so far.
@@ -116,7 +111,7 @@ class Client {
 
   async fetchJson(path, options) {
     const response = await request(path, { ...options, token: this.token });
-    return response.json();
+    return readJson(response);
   }
 
   // Sends a request that changes something, such as the members of a group, and then reloads the
@@ -242,9 +237,7 @@ class Client {
 
     const path = `/conversations/${conversationIdOf(message)}/attachments`;
     const response = await request(path, { method: "POST", body: file, signal, token: this.token });
-    const { id } = await response.json().catch(() => {
-      throw NO_CONNECTION;
-    });
+    const { id } = await readJson(response);
 
     // Save the outbox again, because from here on, the message survives a reload.
     message.data.attachment = id;
@@ -279,6 +272,7 @@ class Client {
     try {
       await this.call("connect", { token: this.token });
       this.isOnline = true;
+      removeErrorMessage(NO_CONNECTION.message);
       this.#scheduleSync();
     } catch {
       socket.close();

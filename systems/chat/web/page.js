@@ -3,8 +3,9 @@
 //
 // Uses `Phone` from `phone.js`, `signedIn` from `sign_in.html`, and the helpers of `shared.js`.
 
+// Sends a request that does no harm if it is repeated.
 function postJson(path, body) {
-  return fetchJson(path, { method: "POST", body: JSON.stringify(body) });
+  return keepTrying(() => fetchJson(path, { method: "POST", body: JSON.stringify(body) }));
 }
 
 // Returns an object with Bob's `token`, or `null` if this user does not get Bob's phone.
@@ -22,7 +23,7 @@ async function showDemo(name, bobToken) {
   new Phone("bob", bobToken).show(id);
 
   $("cut").hidden = false;
-  $("cut").onclick = () => fetch("/demo/cut", { method: "POST" });
+  $("cut").onclick = () => fetchJson("/demo/cut", { method: "POST" }).catch(showPageError);
 }
 
 const account = await signedIn;

@@ -8,14 +8,19 @@ function showMessage(heading, details) {
   $("details").textContent = details;
 }
 
+/** @param {Error} error */
+function showFailure({ message }) {
+  $("failure").textContent = message;
+  $("failure").hidden = false;
+}
+
 // Sends the app's OAuth parameters, which are in this page's query string, to an endpoint.
 async function sendOAuthRequest(method, path, onSuccess) {
-  const response = await fetch(path + location.search, { method }).catch(() => null);
-  const body = await response?.json().catch(() => null);
-  $("failure").textContent = NO_ANSWER_MESSAGE;
-  $("failure").hidden = Boolean(body);
-  if (!body) return;
+  const response = await fetchResponse(path + location.search, { method });
+  if (isTemporaryStatus(response.status)) throw await readError(response);
+  const body = (await readJson(response)) ?? throwNoAnswer();
 
+  $("failure").hidden = true;
   $("allow").hidden = true;
   if (response.ok) onSuccess(body);
   else showMessage("This app cannot log in", body.error_description ?? body.error ?? body.detail);
@@ -44,7 +49,7 @@ function passAuthorizationCodeToApp({ code, redirect }) {
   $("code").hidden = false;
 }
 
-sendOAuthRequest("GET", "/oauth/question", askForConsent);
+keepTrying(() => sendOAuthRequest("GET", "/oauth/question", askForConsent), showFailure);
 $("allow").onclick = ignoringRepeats(() =>
-  sendOAuthRequest("POST", "/oauth/authorize", passAuthorizationCodeToApp),
+  sendOAuthRequest("POST", "/oauth/authorize", passAuthorizationCodeToApp).catch(showFailure),
 );

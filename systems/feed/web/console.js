@@ -17,7 +17,7 @@ async function showFanOutProgress(post) {
   trackedPost = post;
 
   while (true) {
-    const reach = await requestJson("GET", `/reach/${post.id}`);
+    const reach = await loadJson(`/reach/${post.id}`);
     if (trackedPost !== post) return;
 
     if (reach.delivery === "pulled") showPulledPostStatus(post.account.acct, reach);
@@ -124,7 +124,7 @@ function setUpRankingButtons(initialRanking) {
 // Lets the operator post as Stella, the demo's celebrity. Outside the demo, a real user could have
 // that name, so this also checks the id.
 async function setUpAuthorButtons() {
-  const [stella] = await callApi("GET", "accounts/search?q=stella");
+  const [stella] = await loadJson("/api/v1/accounts/search?q=stella");
   if (stella?.id !== DEMO_CELEBRITY_ID || me.id === DEMO_CELEBRITY_ID) return;
 
   const describeAuthor = (user) =>
@@ -138,7 +138,7 @@ async function setUpAuthorButtons() {
 }
 
 if (role === "operator") {
-  const settings = await requestJson("GET", "/settings");
+  const settings = await loadJson("/settings");
   setUpThresholdSlider(settings.audiences, settings.pull_from);
 
   showFollowerDots(MAX_DOTS, () => "");

@@ -1,7 +1,7 @@
 // The first part of a small Mastodon client: it calls the API, and renders posts, users, and
 // notifications.
 //
-// Defines `showError`, `request`, `requestJson`, `callApi`, `formatNumber`, `formatCount`,
+// Defines `showError`, `request`, `loadJson`, `callApi`, `formatNumber`, `formatCount`,
 // `markPressed`, `onButtonChosen`, `renderPost`, `renderUser`, `renderNotification`, and
 // `showProfile`. Uses the globals of `views.js` and `shared.js`.
 
@@ -47,7 +47,15 @@ async function request(method, path, body, headers) {
 
 async function requestJson(method, path, body, headers) {
   const response = await request(method, path, body, headers);
-  return response.json();
+  return readJson(response);
+}
+
+/**
+ * Loads data for the page, and repeats the request during an outage.
+ * @param {string} path
+ */
+function loadJson(path) {
+  return keepTrying(() => requestJson("GET", path), showError);
 }
 
 function callApi(method, path, body, headers) {
@@ -110,6 +118,9 @@ function renderPost(entry) {
   const article = cloneTemplate("post");
   entryOfArticle.set(article, entry);
 
+  // The form above a thread replies to this post.
+  if (isOpenPost(post)) article.ariaCurrent = true;
+
   fillUserName(article, post.account);
   setProperties(article, ".when", { textContent: formatPostByline(entry) });
 
@@ -122,11 +133,18 @@ function renderPost(entry) {
   return article;
 }
 
+/** @param {{ id: string }} post */
+function isOpenPost({ id }) {
+  const { name, value } = currentView();
+  return name === "post" && value === id;
+}
+
 function formatPostByline(entry) {
   const post = entry.reblog ?? entry;
   const age = formatAge(post.created_at);
 
   if (entry.reblog) return `${age} · boosted by ${entry.account.acct}`;
+  if (post.isParentMissing) return `${age} · reply to a missing post`;
   if (post.in_reply_to_id) return `${age} · reply`;
   return age;
 }
@@ -146,7 +164,7 @@ function fillPostContent(article, post) {
 
 function renderAttachment({ type, url, description }) {
   const tag = type === "video" ? "video" : "img";
-  return element(tag, { src: new URL(url).pathname, alt: description, controls: true });
+  return createAttachment(tag, { src: new URL(url).pathname, alt: description });
 }
 
 function fillPostButtons(article, post) {
@@ -205,11 +223,14 @@ async function deletePost(post) {
   if (!confirm("Delete this post?")) return;
 
   await callApi("DELETE", `statuses/${post.id}`);
+  const [article] = articlesOf(post.id);
+  const neighbor = entryOfArticle.get(
+    article?.previousElementSibling ?? article?.nextElementSibling,
+  );
   for (const article of articlesOf(post.id)) article.remove();
 
-  // Reload the post's own thread, which must no longer offer a reply.
-  const { name, value } = currentView();
-  if (name === "post" && value === post.id) await showView();
+  // The post's own view must no longer offer a reply, so show the thread from a remaining post.
+  if (isOpenPost(post)) await navigate(neighbor ? `post=${neighbor.id}` : "", { replace: true });
 
   const parentId = post.in_reply_to_id;
   if (parentId && articlesOf(parentId).length > 0) {
@@ -269,6 +290,6 @@ async function refreshProfile(userId) {
   if (!VIEWS[name].hasProfile || value !== userId) return;
 
   const isCurrentView = viewGuard.watch();
-  const { user, relationship } = await loadProfile(userId);
-  if (isCurrentView()) showProfile(user, relationship);
+  const profile = await keepTrying(() => loadProfile(userId), showError, isCurrentView);
+  if (profile) showProfile(profile.user, profile.relationship);
 }

@@ -56,12 +56,13 @@ function navigate(fragment, { replace } = {}) {
 
 // Returns a page of a view's items, and the profile above them if the view has one.
 async function loadView(view, value, nextPageUrl) {
+  const start = performance.now();
   const argument = encodeURIComponent(value);
   const [page, profile] = await Promise.all([
     view.load ? view.load(argument) : loadPage(nextPageUrl ?? view.path(argument)),
     view.hasProfile ? loadProfile(argument) : null,
   ]);
-  return { ...page, profile };
+  return { ...page, profile, elapsedMs: performance.now() - start };
 }
 
 async function loadPage(path) {
@@ -69,7 +70,7 @@ async function loadPage(path) {
   url.searchParams.set("limit", PAGE_SIZE);
 
   const response = await request("GET", url.pathname + url.search);
-  const body = await response.blob();
+  const body = await response.blob().catch(throwNoAnswer);
   const items = JSON.parse(await body.text());
 
   const isFull = items.length === PAGE_SIZE || body.size >= MAX_PAGE_BYTES;
@@ -86,7 +87,14 @@ async function loadThread(id) {
     callApi("GET", `statuses/${id}`),
     callApi("GET", `statuses/${id}/context`),
   ]);
-  return { items: [...ancestors, post, ...descendants] };
+
+  // The answer to a deleted reply would otherwise read as an answer to the post above it.
+  const items = [...ancestors, post, ...descendants];
+  const ids = new Set(items.map((item) => item.id));
+  for (const item of items) {
+    item.isParentMissing = Boolean(item.in_reply_to_id) && !ids.has(item.in_reply_to_id);
+  }
+  return { items };
 }
 
 async function loadProfile(id) {
@@ -105,23 +113,24 @@ const viewGuard = new ViewGuard();
 async function showView(nextPageUrl) {
   const { name, value } = currentView();
   const view = VIEWS[name];
-  const start = performance.now();
   const isCurrentView = viewGuard.enter();
   openDraft();
 
   // The button still leads to the next page of the previous view.
   if (!nextPageUrl) $("more").hidden = true;
 
-  const page = await loadView(view, value, nextPageUrl).catch((error) => {
-    if (nextPageUrl) throw error;
-    // Show the error in place of the list. If the old list stayed, it would pass for the new view.
-    return { items: [], error };
-  });
-  if (!isCurrentView()) return;
+  const showPage = (page) => {
+    showViewControls(name, value, page);
+    showViewCaption(view, value, page);
+    showViewItems(view, page, { append: Boolean(nextPageUrl) });
+  };
+  // Show an error in place of the list. If the old list stayed, it would pass for the new view.
+  const showFailure = nextPageUrl ? showError : (error) => showPage({ items: [], error });
 
-  showViewControls(name, value, page);
-  showViewCaption(view, value, page, performance.now() - start);
-  showViewItems(view, page, { append: Boolean(nextPageUrl) });
+  const load = () => loadView(view, value, nextPageUrl);
+  const page = await keepTrying(load, showFailure, isCurrentView).catch(showFailure);
+  if (!page) return;
+  showPage(page);
 
   const [newestItem] = page.items;
   if (name === "notifications" && !nextPageUrl && newestItem) markAsRead(newestItem.id);
@@ -141,7 +150,7 @@ function showViewControls(viewName, value, { error, profile }) {
   if (profile) showProfile(profile.user, profile.relationship);
 }
 
-function showViewCaption(view, value, { items, isUnranked, error }, elapsedMs) {
+function showViewCaption(view, value, { items, isUnranked, error, elapsedMs = 0 }) {
   const hasCaption = view.canPost || view.title;
   $("caption").hidden = Boolean(error) || !hasCaption;
   $("title").textContent = view.title?.(value) ?? "";
@@ -174,13 +183,24 @@ function markAsRead(notificationId) {
 async function refreshUnreadCount() {
   const lastReadId = localStorage.getItem(lastReadKey());
   const path = `notifications?limit=10&since_id=${lastReadId ?? 0}`;
-  const unread = await callApi("GET", path).catch(() => []);
+  const unread = await callApi("GET", path);
 
   // Drop the result if the user has read the notifications in the meantime.
   if (lastReadId !== localStorage.getItem(lastReadKey())) return;
 
   $("unread").textContent = unread.length > 9 ? "9+" : unread.length;
   $("unread").hidden = unread.length === 0;
+}
+
+// The count is not worth an error message, so it fails silently.
+async function followUnreadCount() {
+  const ignore = () => {};
+  while (true) {
+    await keepTrying(refreshUnreadCount, ignore).catch(ignore);
+    await pause(UNREAD_POLL_INTERVAL_MS);
+    // A hidden tab gets no animation frames, so waiting for one pauses the polling there.
+    await new Promise((resolve) => requestAnimationFrame(resolve));
+  }
 }
 
 // Searching
@@ -384,8 +404,7 @@ $("compose").onsubmit = ignoringRepeats(publishDraft);
 // Starting the page
 
 const { role } = await signedIn;
-const me = await keepTrying(() => callApi("GET", "accounts/verify_credentials"), showError);
-$("error").hidden = true;
+const me = await loadJson("/api/v1/accounts/verify_credentials");
 
 const drafts = new Drafts($("text"), me.id);
 const savedDrafts = keepAcrossReloads(`draft details ${me.id}`, describeDrafts);
@@ -413,8 +432,4 @@ addEventListener("hashchange", async () => {
   scrollTo(0, 0);
 });
 showView();
-
-refreshUnreadCount();
-setInterval(() => {
-  if (!document.hidden) refreshUnreadCount();
-}, UNREAD_POLL_INTERVAL_MS);
+followUnreadCount();

@@ -1,6 +1,6 @@
 // The limiter's page. It sends the times of the user's clicks to the server, and shows in five
 // lanes how five algorithms treat them. It also lists the rules for proxies. This is the page's
-// only script. It uses `$`, `cloneTemplate`, `element`, and `fetchJson` from the shared helpers.
+// only script. It uses the shared helpers.
 
 // Each lane allows this many clicks per window, as in `src/api/lanes.rs`.
 const LIMIT = 5;
@@ -134,6 +134,17 @@ function renderAlgorithmLane(lane, clicks, { limit, delays }) {
   peak.className = `peak ${overLimitClass}`;
 }
 
+// Empties the lanes, and drops the responses to earlier requests, because their results would pass
+// for those of the clicks above the lanes.
+function clearAlgorithmLanes() {
+  lastShownRequest = lastSentRequest;
+  for (const lane of lanes) {
+    lane.querySelector(".track").replaceChildren();
+    lane.querySelector(".track").ariaLabel = "No result yet";
+    lane.querySelector(".peak").textContent = "";
+  }
+}
+
 // Shows the clicks themselves, in the row above the lanes.
 function renderClicks(clicks, exampleName) {
   for (const button of $("examples").children) button.ariaPressed = button.value === exampleName;
@@ -154,9 +165,11 @@ async function replayClicks(clicks, exampleName) {
   lastSentRequest++;
   const request = lastSentRequest;
   renderClicks(clicks, exampleName);
+  if (exampleName || clicks.length === 1) clearAlgorithmLanes();
 
-  try {
-    const results = await fetchJson("lanes", { method: "POST", body: JSON.stringify(clicks) });
+  const replay = async () => {
+    const body = JSON.stringify(clicks);
+    const results = await fetchJson("lanes", { method: "POST", body, isRead: true });
     if (request < lastShownRequest) return;
     lastShownRequest = request;
 
@@ -165,9 +178,12 @@ async function replayClicks(clicks, exampleName) {
       retryTimes = results.map(({ retry_after: waitMs }) => waitMs && clicks.at(-1) + waitMs);
     }
     showMessage("error", "");
-  } catch (error) {
+  };
+  const showError = (error) => {
+    clearAlgorithmLanes();
     showMessage("error", error.message);
-  }
+  };
+  await keepTrying(replay, showError, () => request === lastSentRequest).catch(showError);
 }
 
 // Returns the time on the current round's clock, which is infinite if there is no round.
@@ -274,4 +290,4 @@ for (const button of $("examples").children) button.onclick = () => showExample(
 showExample("bursts");
 refreshRules();
 setInterval(refreshRules, RULES_INTERVAL_MS);
-$("port").textContent = await fetchJson("resp");
+$("port").textContent = await keepTrying(() => fetchJson("resp"));

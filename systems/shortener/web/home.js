@@ -1,7 +1,7 @@
 // The home page, which shortens links and remembers the latest ones in the browser.
 //
-// Uses: `withScheme`, `describeExpiry`, `callApi`, `showingErrorsIn`, and `createLinkCard` from
-// shared.js in this directory, and the helpers that all systems share.
+// Uses: `withScheme`, `describeExpiry`, `callApi`, `showError`, `showingErrorsIn`, and
+// `createLinkCard` from shared.js in this directory, and the helpers that all systems share.
 
 const MAX_SAVED_LINKS = 20;
 
@@ -27,9 +27,10 @@ function saveLink(link) {
 
 /**
  * Updates a saved link's card, because the team may have edited or deleted the link.
- * @param {{ short_url: string }} link
+ * @param {{ short_url: string, url: string, created_at?: number }} saved
  */
-async function refreshLink({ short_url }) {
+async function refreshLink(saved) {
+  const { short_url } = saved;
   const card = cardOf(short_url);
   // The team can have the visitors of a missing link redirected, instead of getting a 404.
   const response = await fetchResponse(`${new URL(short_url).pathname}.json`, {
@@ -39,15 +40,21 @@ async function refreshLink({ short_url }) {
   if (response.status === 404 || response.type === "opaqueredirect") return forgetLink(short_url);
   if (!response.ok) throw await readError(response);
 
-  const { url, expires_at } = await response.json();
-  card.querySelector(".long").textContent = url ?? "The target is not public.";
+  const { url, created_at, expires_at } = await readJson(response);
+  // Somebody else can take the alias of a deleted link.
+  if (saved.created_at && saved.created_at !== created_at) return forgetLink(short_url);
+
+  // The server does not tell the target of an expired link, but this browser still knows it.
+  const hasExpired = expires_at && expires_at <= Date.now();
+  const fallback = hasExpired ? saved.url : "The target is not public.";
+  card.querySelector(".long").textContent = url ?? fallback;
   card.querySelector(".expiry").textContent = describeExpiry(expires_at);
 }
 
 function refreshSavedLinks() {
-  Promise.all(loadSavedLinks().map(refreshLink)).catch((error) => {
-    $("error").textContent = `Your links may have changed. ${error.message}`;
-  });
+  for (const link of loadSavedLinks()) {
+    keepTrying(() => refreshLink(link), showError).catch(showError);
+  }
 }
 
 function showLink({ short_url, url, expiresAt }) {
@@ -55,7 +62,7 @@ function showLink({ short_url, url, expiresAt }) {
 
   const card = withKey(short_url, createLinkCard(short_url, url, expiresAt));
   // A link's QR code is at its own path followed by ".svg".
-  card.querySelector("img").src = `${new URL(short_url).pathname}.svg`;
+  keepLoading(card.querySelector("img")).src = `${new URL(short_url).pathname}.svg`;
   $("links").prepend(card);
 }
 
@@ -93,6 +100,10 @@ async function postOnce(request) {
 
 async function shortenLink() {
   const request = readForm();
+  if (/\shttps?:\/\//i.test(request.url)) {
+    throw new Error("These are two addresses. Enter only one, or write its space as %20.");
+  }
+
   const response = await postOnce(request).catch(explainRateLimit);
 
   const expiresAt = request.expires_in && Date.now() + 1000 * request.expires_in;

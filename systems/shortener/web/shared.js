@@ -1,8 +1,8 @@
 // Helpers for the shortener's pages. The server puts this file in front of each page's own script,
 // in the same module.
 //
-// Defines: `withScheme`, `withoutScheme`, `describeExpiry`, `callApi`, `showingErrorsIn`, and
-// `createLinkCard`.
+// Defines: `withScheme`, `withoutScheme`, `describeExpiry`, `callApi`, `showError`,
+// `showingErrorsIn`, and `createLinkCard`.
 // Uses: `$`, `cloneTemplate`, `element`, and `fetchJson` from the helpers that all systems share.
 
 const withoutScheme = (url) => url.replace(/^https?:\/\//, "");
@@ -40,6 +40,11 @@ function callApi(method, path, body, extraHeaders) {
     headers: { ...headers, ...extraHeaders },
     body: JSON.stringify(body),
   });
+}
+
+/** @param {Error} error */
+function showError(error) {
+  $("error").textContent = error.message;
 }
 
 // Returns an event handler that runs the asynchronous `action` instead of the event's default. The

@@ -51,7 +51,7 @@ async function refreshIfVisible() {
 
 const qrCodePath = `${linkPath}.svg`;
 $("download").href = qrCodePath;
-$("qr").src = qrCodePath;
+keepLoading($("qr")).src = qrCodePath;
 
 showingErrorsIn("error", refresh)();
 setInterval(showingErrorsIn("error", refreshIfVisible), REFRESH_INTERVAL_MS);

@@ -1,8 +1,8 @@
 // The team's page, which lists, searches, creates, edits, and deletes links through the
 // Shlink-compatible API. The team's key is kept in the tab's session storage, as `secret`.
 //
-// Uses: `withScheme`, `callApi`, `showingErrorsIn`, and `createLinkCard` from shared.js in this
-// directory, and the helpers that all systems share.
+// Uses: `withScheme`, `callApi`, `showError`, `showingErrorsIn`, and `createLinkCard` from
+// shared.js in this directory, and the helpers that all systems share.
 
 const LINKS_PATH = "rest/v3/short-urls";
 const LINKS_PER_PAGE = 20;
@@ -66,6 +66,16 @@ async function fetchLinks(page) {
   return shortUrls;
 }
 
+/**
+ * Shows an error, and empties the list, which would otherwise pass for the one that has failed.
+ * @param {Error} error
+ */
+function showListError(error) {
+  showError(error);
+  $("links").replaceChildren();
+  $("count").textContent = "";
+}
+
 // Shows one page of the links that match the search. If the user has no key, or the server refuses
 // it, this shows the sign-in form instead.
 async function loadLinks(page = 1) {
@@ -77,8 +87,8 @@ async function loadLinks(page = 1) {
       return;
     }
 
-    const links = await fetchLinks(page);
-    if (!isCurrentList()) return;
+    const links = await keepTrying(() => fetchLinks(page), showListError, isCurrentList);
+    if (!links) return;
 
     // The last page disappears when its only link is deleted, so show the one before it.
     if (links.data.length === 0 && page > 1) return await loadLinks(page - 1);

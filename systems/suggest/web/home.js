@@ -6,7 +6,9 @@ function showSubmittedQuery() {
   const query = new URLSearchParams(location.search).get("q")?.trim();
   if (!query) return;
 
-  $("note").textContent = `You searched for “${query}”. This example only suggests.`;
+  $("note").textContent =
+    `You searched for “${query}”. This example only suggests. ` +
+    "Others get your search as a suggestion once enough users, five by default, have made it.";
   $("box").value = query;
 }
 

@@ -1,6 +1,6 @@
 // The moderation page, on which an operator blocks phrases and erases searches. The operator's key
-// is kept in the tab's session storage, as `secret`. This is the page's only script. It uses `$`,
-// `cloneTemplate`, `replaceRows`, `ignoringRepeats`, and `fetchJson` from the shared helpers.
+// is kept in the tab's session storage, as `secret`. This is the page's only script. It uses the
+// shared helpers.
 
 // The message to show after each command. A command's name is both the `value` of its buttons and
 // the URL to which it is sent.
@@ -15,6 +15,11 @@ const STILL_LISTED_MESSAGE =
   "No search for this phrase remains, but it is still suggested, because it is in the word list. " +
   "Block it to hide it.";
 
+const STILL_HIDDEN_MESSAGE =
+  "Another block still hides this text: that of a part of it, or of the text without + and #.";
+
+const listGuard = new ViewGuard();
+
 const isSignedIn = () => Boolean(sessionStorage.secret);
 
 function showStatus(text, className = "") {
@@ -22,17 +27,20 @@ function showStatus(text, className = "") {
   $("status").className = className;
 }
 
-// Sends a request with the key, and returns the response's JSON body. If the request fails, this
-// shows the reason and returns `undefined`. It also forgets the key if the server says it is wrong.
-async function postWithKey(path, body, key = sessionStorage.secret) {
+// Sends a request with the key, and returns the response's JSON body.
+function postWithKey(path, body, key = sessionStorage.secret) {
   const headers = { authorization: `Bearer ${key}` };
-  try {
-    return await fetchJson(path, { method: "POST", headers, body });
-  } catch (error) {
-    const isKeyWrong = error.type?.endsWith("wrong-key");
-    if (isKeyWrong) delete sessionStorage.secret;
-    showStatus(isKeyWrong ? "The key is wrong." : error.message, "error");
-  }
+  return fetchJson(path, { method: "POST", headers, body, isRead: path === "phrases" });
+}
+
+/**
+ * Shows why a request has failed, and forgets the key if the server says that it is wrong.
+ * @param {Error & { type?: string }} error
+ */
+function showError(error) {
+  const isKeyWrong = error.type?.endsWith("wrong-key");
+  if (isKeyWrong) delete sessionStorage.secret;
+  showStatus(isKeyWrong ? "The key is wrong." : error.message, "error");
 }
 
 function createPhraseRow([phrase, searchCount]) {
@@ -51,14 +59,24 @@ function renderSignInState() {
   $("in").hidden = isSignedIn();
 }
 
+/**
+ * Shows an error, and empties the table, which would otherwise pass for the one that has failed.
+ * @param {Error} error
+ */
+function showListError(error) {
+  showError(error);
+  $("phrases").replaceChildren();
+}
+
 // Shows the phrases that match the filter, or the sign-in form if the user has no valid key.
 async function loadPhrases() {
-  const filter = $("filter").value;
-  const response = isSignedIn() ? await postWithKey("phrases", filter) : null;
+  const isCurrentList = listGuard.enter();
+  const isWanted = () => isSignedIn() && isCurrentList();
+  const load = () => postWithKey("phrases", $("filter").value);
+  const response = await keepTrying(load, showListError, isWanted).catch(showError);
   renderSignInState();
+  if (!response) return;
 
-  // If the filter has changed in the meantime, a newer request will fill the table.
-  if (!response || filter !== $("filter").value) return;
   $("blocks").textContent = response.blocks;
   replaceRows($("phrases"), response.phrases.map(createPhraseRow));
 }
@@ -67,20 +85,21 @@ async function runCommand(command, text) {
   if (command.startsWith("erase") && !confirm(`Erase “${text}”? You cannot undo this.`)) return;
 
   showStatus("Working…");
-  const response = await postWithKey(command, text);
+  const response = await postWithKey(command, text).catch(showError);
   await loadPhrases();
   if (!response) return;
 
   const messages = RESULT_MESSAGES[command];
+  const result = response.changed ? messages.changed : messages.unchanged;
   if (response.listed) showStatus(STILL_LISTED_MESSAGE);
-  else showStatus(response.changed ? messages.changed : messages.unchanged);
+  else showStatus(response.hidden ? `${result} ${STILL_HIDDEN_MESSAGE}` : result);
 }
 
 // Keeps the key only once the server has accepted it.
 async function signIn() {
   const key = $("key").value;
   showStatus("");
-  if (!(await postWithKey("phrases", "", key))) return;
+  if (!(await postWithKey("phrases", "", key).catch(showError))) return;
 
   sessionStorage.secret = key;
   $("in").reset();

@@ -146,6 +146,20 @@ await Promise.all([
 await page.locator("article").nth(1).waitFor({ state: "detached" });
 await firstArticle.getByRole("button", { name: "Reply", exact: true }).waitFor();
 
+// The thread stays on the screen if the user deletes the reply that it was opened for.
+async function checkDeletingOpenReplyKeepsThread() {
+  await publishPost("A question");
+  const question = page.locator("article", { hasText: "A question" });
+  await question.locator(".reply").click();
+  await question.and(page.locator("[aria-current]")).waitFor();
+  await publishPost("An answer");
+
+  await question.locator(".delete").click();
+  await page.locator("article[aria-current]", { hasText: "An image" }).waitFor();
+  await page.locator("article", { hasText: "An answer" }).getByText("a missing post").waitFor();
+}
+await checkDeletingOpenReplyKeepsThread();
+
 // A link to a missing post hides the form, so that nobody replies to the previous post by mistake.
 await page.evaluate(() => {
   location.hash = "post=7";

@@ -10,8 +10,8 @@ const SEARCH_REPEAT_DELAY_MS = 1000;
 
 const listGuard = new ViewGuard();
 
-// Shows the search results or the selected list, and returns the videos that it has loaded. With
-// `before`, the number of the last video so far, this appends the next page instead.
+// Shows the search results or the selected list, and returns its videos, or none if the user has
+// moved on. With `before`, the number of the last video so far, this appends the next page instead.
 async function showVideos(before) {
   const isCurrentList = listGuard.enter();
 
@@ -19,8 +19,9 @@ async function showVideos(before) {
   const path = query
     ? `/videos?q=${encodeURIComponent(query)}`
     : $("lists").querySelector("[aria-pressed=true]").value;
-  const videos = await fetchJson(before ? `${path}&before=${before}` : path);
-  if (!isCurrentList()) return videos;
+  const load = () => fetchJson(before ? `${path}&before=${before}` : path);
+  const videos = await keepTrying(load, before ? showError : showListError, isCurrentList);
+  if (!videos) return [];
 
   const rows = videos.map(renderVideoRow);
   if (before) $("videos").append(...rows);
@@ -31,6 +32,17 @@ async function showVideos(before) {
   $("more").hidden = Boolean(query) || videos.length < VIDEOS_PAGE_SIZE;
   $("more").onclick = () => showVideos(videos.at(-1).number).catch(showError);
   return videos;
+}
+
+/**
+ * Shows an error, and empties the list, which would otherwise pass for the one that has failed.
+ * @param {Error} error
+ */
+function showListError(error) {
+  showError(error);
+  $("videos").replaceChildren();
+  $("none").hidden = true;
+  $("more").hidden = true;
 }
 
 // Updates the list after a video has been published. A search is repeated for a while, because it
@@ -72,7 +84,7 @@ function renderVideoRow(video) {
   const link = element(
     "a",
     { href, onclick },
-    element("img", { src: `${files}thumbnail-0.jpg`, alt: "" }),
+    keepLoading(element("img", { src: `${files}thumbnail-0.jpg`, alt: "" })),
     element("div", {}, element("strong", {}, title), element("small", {}, describeVideo(video))),
   );
   const warnings = owner === me?.name ? media.warnings : [];
@@ -100,7 +112,7 @@ for (const button of $("lists").children) {
   };
 }
 
-const initialVideos = keepTrying(showVideos, showError);
+const initialVideos = showVideos();
 addEventListener("popstate", openVideoFromUrl);
 const initialVideoOpened = openVideoFromUrl();
 

@@ -39,11 +39,11 @@ function createPlayer({ files, media }) {
   };
 
   const newPlayer = element("video", properties, ...subtitleTracks);
-  newPlayer.onerror = () => {
+  for (const track of subtitleTracks) keepLoading(track);
+  return keepLoading(newPlayer, () => {
     if (newPlayer !== player) return;
     showError(new Error("The video cannot be played. It may have been deleted."));
-  };
-  return newPlayer;
+  });
 }
 
 function discardPlayer(oldPlayer) {

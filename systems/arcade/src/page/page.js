@@ -1,6 +1,6 @@
 // The arcade's page. It shows an arch for each system, starts and stops the systems, and signs the
 // user in to them. This is the page's only script. It uses `$`, `cloneTemplate`, `pause`,
-// `fetchJson`, and `followSamples` from the shared helpers.
+// `fetchJson`, `keepTrying`, and `followSamples` from the shared helpers.
 //
 // The URL's fragment can contain `token=…`, as in the link that the arcade prints, or `open=NAME`,
 // which forwards the user to that system.
@@ -40,10 +40,10 @@ let samples = [];
 // token could replace the right one.
 async function saveTokenIfValid(candidate) {
   const headers = { authorization: `Bearer ${candidate}` };
-  const response = await fetch("/traffic", { method: "POST", headers });
-  if (response.ok) {
+  try {
+    await keepTrying(() => fetchJson("/traffic", { method: "POST", headers }));
     localStorage.token = candidate;
-  } else {
+  } catch {
     showProblem("The token of this link is wrong. Open the link that the arcade has printed.");
   }
   history.replaceState(null, "", location.pathname);
@@ -252,9 +252,10 @@ function followSystems() {
 }
 
 // Forwards the user to a system, with a ticket that signs them in. The ticket is requested only now
-// because it expires soon. If the request fails, the system will ask for a password instead.
+// because it expires soon. If the arcade refuses, the system will ask for a password instead.
 async function openSystem(name) {
-  const { ticket } = await postWithToken(`/systems/${name}/ticket`).catch(() => ({}));
+  const requestTicket = () => postWithToken(`/systems/${name}/ticket`);
+  const { ticket } = await keepTrying(requestTicket).catch(() => ({}));
   const url = `http://${name}.localhost:${location.port || 80}/`;
   location.replace(ticket ? `${url}#ticket=${ticket}` : url);
 }

@@ -95,6 +95,13 @@ async fn page_headers_link_to_source_files_that_use_the_named_types() {
     }
 }
 
+#[tokio::test]
+async fn each_page_recovers_from_a_failure_of_each_of_its_first_requests() {
+    let arcade = Arcade::start(&[]).await;
+    let [token, key] = ["operator", "api-key"].map(|name| arcade.secret(name));
+    client("arcade-recovery.mjs", &[&arcade.program.url("/"), &token, &arcade.console("/"), &key]);
+}
+
 /// With `SCREENSHOTS=DIRECTORY`, this test saves a screenshot of each page.
 #[tokio::test]
 async fn a_user_signs_in_once_and_uses_each_system_on_a_desktop_and_on_a_phone() {

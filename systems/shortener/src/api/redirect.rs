@@ -104,6 +104,7 @@ async fn statistics(caller: &Caller, link: &Link) -> Result<Response> {
     let body = json!({
         "short_url": caller.short_url(link),
         "url": (is_open || caller.is_team).then_some(&link.url),
+        "created_at": link.created_at,
         "expires_at": link.expires_at,
         "clicks": *clicks,
     });

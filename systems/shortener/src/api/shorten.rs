@@ -85,7 +85,8 @@ async fn shorten(
     }
 
     let short_url = caller.short_url(&link);
-    let body = Json(json!({ "code": link.code, "short_url": short_url }));
+    let body =
+        Json(json!({ "code": link.code, "short_url": short_url, "created_at": link.created_at }));
     Ok((StatusCode::CREATED, [(LOCATION, short_url)], body))
 }
 
