@@ -196,14 +196,14 @@ fn a_raise_changes_nothing_but_the_month_of_its_key() {
 }
 
 #[test]
-fn a_raise_needs_a_month_unless_the_key_is_unlimited() {
+fn a_raise_needs_a_month_unless_the_key_counts_nothing() {
     for (limit, is_ok) in [
         ("fixed 100/month", true),
         ("fixed 0/month", true),
         ("unlimited", true),
+        ("blocked", true),
         ("fixed 100/week", false),
         ("100/s", false),
-        ("blocked", false),
     ] {
         let (limiter, clock) = manual(limit);
         for key in both_keys(limit) {
