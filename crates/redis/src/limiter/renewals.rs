@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
 use tokio::task::JoinHandle;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::{Shared, SharedLimiter};
 use crate::connection::Redis;
@@ -56,8 +56,10 @@ impl SharedLimiter {
         let Some(mut lease) = lease else { return };
         self.update_limits(&mut lease.stored);
 
+        // A background call waits a minute for a silent node. The next round would wait with it,
+        // and the leases on a cluster's other nodes would end.
         let now = Instant::now();
-        if lease.renew(redis).await.is_ok()
+        if let Ok(Ok(())) = timeout(POLL_INTERVAL, lease.renew(redis)).await
             && let Some(running) = self.0.renewals.lock().running.get_mut(&id)
         {
             running.due_at = now + SHORTEST_PAUSE.max((now - running.began_at) / 4);

@@ -9,10 +9,11 @@ use voussoir_core::ManualClock;
 use voussoir_ratelimit::{CalendarMonth, Key};
 use voussoir_redis::{SharedLimiter, WhenDown};
 
+use crate::deployment::{cluster, cluster_url};
 use crate::holds::{MONTH, Setup, used};
 use crate::oracle::connect_with_clock;
 use crate::server::Server;
-use crate::{eventually, options, skip};
+use crate::{eventually, options, patient, sha1_digits, skip, try_connect};
 
 const MINUTE: Duration = Duration::from_mins(1);
 const DAY: Duration = Duration::from_hours(24);
@@ -155,6 +156,34 @@ async fn a_running_call_that_was_freed_counts_once() {
     eventually("the estimate counts again", async || used(&limiter, "ada").await == 23_500).await;
     renewed.settle(70).await.unwrap();
     assert_eq!(used(&limiter, "ada").await, 20_570);
+}
+
+#[tokio::test]
+async fn a_silent_node_does_not_hold_up_the_renewals_on_others() {
+    let Some(nodes) = cluster(2, 0, Vec::new) else { return };
+    let redis = patient(try_connect(&cluster_url(&nodes)).await.unwrap());
+    let limiter = options(MONTH).build(&redis).unwrap();
+    let node_of = |id: &String| {
+        nodes[0].query::<usize>(&format!("CLUSTER KEYSLOT {}", sha1_digits(id))) / 8_192
+    };
+    let ids = [0, 1].map(|node| (0..99).map(|it| it.to_string()).find(|id| node_of(id) == node));
+    let [on_silent, on_healthy] = ids.map(Option::unwrap);
+    let wait_for_polls = async |polls| {
+        for _ in 0..polls {
+            skip(Duration::from_secs(10)).await;
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    };
+
+    let _stuck = limiter.reserve(&on_silent, 1).await.unwrap();
+    nodes[0].signal("-STOP");
+    wait_for_polls(2).await;
+
+    let _running = limiter.reserve(&on_healthy, 1).await.unwrap();
+    let reads_of_holds = nodes[1].calls_of("zscore");
+    wait_for_polls(4).await;
+    let is_renewed = async || nodes[1].calls_of("zscore") > reads_of_holds;
+    eventually("the healthy node's lease is renewed", is_renewed).await;
 }
 
 #[tokio::test]
