@@ -121,6 +121,30 @@ async fn an_estimate_that_a_raise_has_replaced_is_not_freed_again() {
 }
 
 #[tokio::test]
+async fn one_call_removes_only_some_old_holds_and_leases() {
+    let Some(setup) = Setup::new() else { return };
+    let limiter = setup.limiter(MONTH, WhenDown::Deny);
+    let call = async || limiter.reserve("ada", 1).await.unwrap().settle(1).await.unwrap();
+    crash(&setup, MONTH, Key::new("ada"), 600);
+
+    // The key stays in use, so its ledger does not delete the whole set.
+    setup.clock.advance(20 * DAY);
+    call().await;
+    setup.clock.advance(20 * DAY);
+
+    let mut notes = vec![setup.notes()];
+    for _ in 0..1_000 {
+        call().await;
+        notes.push(setup.notes());
+        if notes.ends_with(&[0]) {
+            break;
+        }
+    }
+    notes.dedup();
+    assert_eq!(notes, [2 * 600, 2 * 100, 0]);
+}
+
+#[tokio::test]
 async fn a_long_call_keeps_its_estimate_with_few_renewals() {
     let Some(setup) = Setup::new() else { return };
     let limiter = setup.limiter(MONTH, WhenDown::Deny);
