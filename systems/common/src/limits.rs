@@ -95,6 +95,7 @@ impl Collector for Stats {
             ("failed_calls", "Calls that failed", stats.failed_calls),
             ("overloaded_calls", "Calls whose queue timeout expired", stats.overloaded_calls),
             ("connections", "Connections that were opened", stats.connections),
+            ("refused_sweeps", "Sweeps of ended keys that Redis refused", stats.refused_sweeps),
         ];
         for (name, help, count) in counters {
             encode(name, help, &ConstCounter::new(count))?;
