@@ -99,12 +99,12 @@ impl Store {
                 Scope::Plan(name) => {
                     let Shard { tables, index, .. } = &mut *shard;
                     let table = table::of_plan(tables, index.as_ref(), name);
-                    require_month(table.plan.limits())?;
+                    require_month(table.plan.limits(), name.is_some())?;
                     let count = self.plan_id(&table.plan);
                     table.raise(hash, used, as_of, now).map(|raised| raised.then_some(count))
                 }
                 Scope::Custom(limit) => {
-                    require_month(&[limit])?;
+                    require_month(&[limit], true)?;
                     let result = shard.custom.raise(hash, limit, used, as_of, now);
                     result.map(|raised| raised.then_some(CountId::CUSTOM_MONTH))
                 }

@@ -201,7 +201,6 @@ fn a_raise_needs_a_month_unless_the_key_counts_nothing() {
         ("fixed 100/month", true),
         ("fixed 0/month", true),
         ("unlimited", true),
-        ("blocked", true),
         ("fixed 100/week", false),
         ("100/s", false),
     ] {
@@ -212,6 +211,13 @@ fn a_raise_needs_a_month_unless_the_key_counts_nothing() {
             }
         }
     }
+}
+
+#[test]
+fn a_raise_tells_a_suspended_customer_from_a_forgotten_limit() {
+    let (limiter, clock) = manual("blocked");
+    assert!(limiter.raise_used(&custom("blocked"), 9, now(&clock)).is_ok());
+    assert!(limiter.raise_used("ada", 9, now(&clock)).is_err());
 }
 
 #[test]
