@@ -579,7 +579,12 @@ async function restore(path, query = {}) {
   }
 
   await refresh();
-  if (restored.path !== path) {
+  const namesake = shown.versions.find(
+    ({ moved_from, at }) => moved_from === path && at === restored.at,
+  );
+  if (namesake) {
+    showNotice({}, `Restored ${nameOf(path)}. The other folder is now ${nameOf(namesake.path)}.`);
+  } else if (restored.path !== path) {
     showNotice({}, `Restored as ${restored.path.slice(1)}, because the name is taken.`);
   }
   return true;

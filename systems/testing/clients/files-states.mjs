@@ -268,6 +268,19 @@ async function aDeletedFolderReturnsBesideItsNamesake() {
   await press(notice, "Close");
 }
 
+async function aRestoredFolderTakesItsNameBack() {
+  await webdav("MKCOL", "/Trips");
+  await webdav("PUT", "/Trips/ticket.txt", "text");
+  await webdav("DELETE", "/Trips");
+  await webdav("MKCOL", "/Trips");
+  await entry("Trips").waitFor();
+
+  await press(historyRows.filter({ hasText: "Tripsdeleted with its content" }), "Restore");
+  await notice.getByText("The other folder is now Trips (conflict 1).").waitFor();
+  assert.equal(await contentOf("/Trips/ticket.txt"), "text");
+  await press(notice, "Close");
+}
+
 async function theHistoryStaysWithTheChosenFile() {
   await uploadTwice("/menu.txt");
   await webdav("DELETE", "/menu.txt");
@@ -411,6 +424,7 @@ const scenes = [
   aFolderIsPurgedWithWhatWasMovedIntoIt,
   aRestoreAsksBeforeItPublishes,
   aDeletedFolderReturnsBesideItsNamesake,
+  aRestoredFolderTakesItsNameBack,
   theHistoryStaysWithTheChosenFile,
   largeTextKeepsTheHeadingWhole,
   undoMentionsALaterLink,

@@ -121,7 +121,8 @@ async fn a_folder_gets_nothing_from_the_one_whose_name_it_took() {
     let history = ada.history().await;
     let secret = history.iter().find(|item| item["path"] == "/final/secret");
     ada.ok(&format!("POST /versions/final?version={}", secret.unwrap()["version"])).await;
-    assert_eq!(ada.get("/final (conflict 1)/secret").await, b"text");
+    assert_eq!(ada.paths("/final").await, ["/final/secret"]);
+    assert_eq!(ada.paths("/final (conflict 1)").await.len(), 3);
 }
 
 #[tokio::test]

@@ -59,6 +59,47 @@ async fn no_restore_merges_a_folder_into_its_namesake() {
 }
 
 #[tokio::test]
+async fn a_restored_folder_takes_its_name_back() {
+    let site = Site::start(&[]);
+    let ada = site.device("ada").await;
+    let (_, deletion) = reuse(&ada, "/a").await;
+    ada.save("/a/gone", "gone", None).await;
+    ada.delete("/a/gone").await;
+
+    for _ in 0..2 {
+        assert_eq!(ada.json(&format!("POST /versions/a?version={deletion}")).await["path"], "/a");
+        assert_eq!(ada.paths("").await, ["/a", "/a (conflict 1)"]);
+        assert_eq!(ada.paths("/a/sub").await, ["/a/sub/old"]);
+        assert_eq!(ada.paths("/a (conflict 1)/sub").await, ["/a (conflict 1)/sub/new"]);
+    }
+
+    assert_eq!(ada.status("POST /versions/a/gone").await, 404);
+    ada.ok("DELETE /versions/a").await;
+    ada.ok("POST /versions/a (conflict 1)/gone").await;
+}
+
+#[tokio::test]
+async fn a_shared_or_locked_namesake_keeps_its_name() {
+    let site = Site::start(&[]);
+    let ada = site.device("ada").await;
+
+    for case in 0..3 {
+        let folder = &format!("/{case}/a");
+        let (_, deletion) = reuse(&ada, folder).await;
+        let new = &format!("{folder}/sub/new");
+        match case {
+            0 => ada.share(&format!("/{case}")).await,
+            1 => ada.share(new).await,
+            _ => ada.lock(new, "0").await,
+        };
+
+        let line = format!("POST /versions{folder}?version={deletion}&publish=true");
+        assert_eq!(ada.json(&line).await["path"], format!("{folder} (conflict 1)"));
+        assert_eq!(ada.get(new).await, b"new");
+    }
+}
+
+#[tokio::test]
 async fn a_folder_returns_beside_a_file_with_all_its_deleted_content() {
     let site = Site::start(&[]);
     let ada = site.device("ada").await;
@@ -104,7 +145,7 @@ async fn an_edit_or_a_save_takes_no_history_from_a_namesake() {
 
     ada.ok(&format!("POST /versions/a?version={deletion}")).await;
     for name in ["edited", "saved"] {
-        assert_eq!(ada.get(&format!("/a (conflict 1)/{name}")).await, b"old");
+        assert_eq!(ada.get(&format!("/a/{name}")).await, b"old");
     }
 }
 

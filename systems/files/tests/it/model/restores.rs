@@ -64,6 +64,7 @@ impl Model {
         let (subject, _) = plan[0];
         let mut line = format!("POST /versions{}?{query}", self.path(subject));
         let before = self.nodes.clone();
+        self.free_name(subject);
 
         let mut publishes = false;
         for &(id, size) in plan {
@@ -91,11 +92,8 @@ impl Model {
         let mut publishes = self.would_publish(id, size);
         publishes |= self.nodes[folder].deleted.is_some() && self.revive(folder, 0);
 
-        let name = self.nodes[id].name.clone();
-        let mut number = 0;
-        while self.nodes[id].deleted.is_some() && self.is_name_taken(id) {
-            number += 1;
-            self.nodes[id].name = format!("{name} (conflict {number})");
+        if self.nodes[id].deleted.is_some() && self.is_name_taken(id) {
+            self.rename_to_conflict_copy(id);
         }
 
         self.nodes[id].deleted = None;
@@ -103,6 +101,32 @@ impl Model {
             self.written.push((id, size));
         }
         publishes
+    }
+
+    /// Renames the folder that has taken the name of a deleted one, unless a link reaches into it.
+    fn free_name(&mut self, id: Id) {
+        let path = self.path(id);
+        let Some(namesake) = self.find(&path).filter(|&other| other != id) else { return };
+        let [old, new] = [&self.nodes[id], &self.nodes[namesake]];
+        let mut links = self.links.iter().map(|link| self.path(link.folder));
+        let is_shared = links.any(|link| is_within(&link, &path) || is_within(&path, &link));
+        if old.is_file || new.is_file || old.folder != new.folder || is_shared {
+            return;
+        }
+
+        for moved in self.existing_within(&path) {
+            if self.nodes[moved].is_file {
+                self.written.push((moved, self.size(moved)));
+            }
+        }
+        self.rename_to_conflict_copy(namesake);
+    }
+
+    fn rename_to_conflict_copy(&mut self, id: Id) {
+        let path = self.path(id);
+        let mut suffixes = (1..=100).map(|number| format!(" (conflict {number})"));
+        let suffix = suffixes.find(|suffix| self.find(&format!("{path}{suffix}")).is_none());
+        self.nodes[id].name += &suffix.unwrap();
     }
 
     fn is_name_taken(&self, id: Id) -> bool {
