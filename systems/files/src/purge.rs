@@ -18,24 +18,60 @@ use crate::{dedup, history, quota};
 /// version per transaction, because a whole page of them could have millions of rows.
 const MANY_CHUNKS: usize = 250;
 
+/// The progress of a purge.
+#[derive(Default)]
+struct Purge {
+    /// The one version to purge, or `None` for all that are not current.
+    only: Option<Version>,
+    /// The deleted entry whose whole history is purged.
+    deleted: Option<FileId>,
+    /// Whether that entry is gone. Its path may then mean a namesake, which a retry would destroy,
+    /// so the purge must take no further step that could fail.
+    is_gone: bool,
+    total: usize,
+}
+
+impl Purge {
+    async fn run(&mut self, tree: &Tree, files: &[FileId]) -> Result<()> {
+        while !self.is_gone {
+            let mut tx = tree.begin().await?;
+            let purged = purge_page(&mut tx, files, self.only).await?;
+            if let Some(deleted) = self.deleted {
+                self.is_gone = db::trash::get(&mut tx, deleted).await?.is_none();
+            }
+            tree.commit(tx).await?;
+            if purged == 0 {
+                break;
+            }
+
+            self.total += purged;
+            tree.app.gc.add(tree.owner.clone());
+        }
+        Ok(())
+    }
+}
+
 /// Purges all versions in a history that are not current. Returns their number.
 pub(crate) async fn all(tree: &Tree, scope: &Scope) -> Result<usize> {
+    let deleted = (scope.kind == Kind::Deleted).then_some(scope.file);
+    let mut purge = Purge { deleted, ..Purge::default() };
     if scope.kind == Kind::File {
-        return purge_files(tree, &[scope.file], None).await;
+        purge.run(tree, &[scope.file]).await?;
+        return Ok(purge.total);
     }
 
     let Tree { app, owner, .. } = tree;
-    let mut total = 0;
     let mut after = (scope.path.clone(), FileId::default());
-    loop {
+    while !purge.is_gone {
         let page = db::history::entries_below(&app.db, owner, &scope.path, &after).await?;
-        let Some(last) = page.last() else { return Ok(total) };
+        let Some(last) = page.last() else { break };
         after = last.clone();
 
         let files = page.into_iter().map(|(_, file)| file);
         let members = db::history::members(&app.db, owner, scope, files).await?;
-        total += purge_files(tree, &members, None).await?;
+        purge.run(tree, &members).await?;
     }
+    Ok(purge.total)
 }
 
 /// Purges one version that is not current, if it is in `scope`, or if `path` is where it was stored
@@ -58,22 +94,10 @@ pub(crate) async fn one(
         }
         _ => return Ok(0),
     };
-    purge_files(tree, &files, Some(version)).await
-}
 
-async fn purge_files(tree: &Tree, files: &[FileId], only: Option<Version>) -> Result<usize> {
-    let mut total = 0;
-    loop {
-        let mut tx = tree.begin().await?;
-        let purged = purge_page(&mut tx, files, only).await?;
-        tree.commit(tx).await?;
-        if purged == 0 {
-            return Ok(total);
-        }
-
-        total += purged;
-        tree.app.gc.add(tree.owner.clone());
-    }
+    let mut purge = Purge { only: Some(version), ..Purge::default() };
+    purge.run(tree, &files).await?;
+    Ok(purge.total)
 }
 
 async fn purge_page(tx: &mut TreeTx, files: &[FileId], only: Option<Version>) -> Result<usize> {

@@ -34,6 +34,27 @@ async fn a_purge_spares_the_files_of_a_deleted_namesake() {
     assert_eq!(ada.paths("/a/sub").await, ["/a/sub/old"]);
 }
 
+/// Once a deleted folder is purged, its path means its namesake, which a retry would destroy.
+#[tokio::test]
+async fn a_purge_that_has_removed_its_folder_cannot_fail() {
+    let data = Data::local();
+    let nodes = [start(&data, &[])];
+    let ada = Device::of(&nodes, "ada").await;
+    reuse(&ada, "/a").await;
+    ada.delete("/a").await;
+
+    let db = database(&data).await;
+    let outage = "create trigger outage before update on owners
+        when new.seq = old.seq and (select count(*) from trash where path = '/a') = 1
+        begin select raise(abort, 'outage'); end";
+    db.execute(sql!(outage)).await.unwrap();
+    assert_eq!(ada.status("DELETE /versions/a").await, 200);
+
+    db.execute(sql!("drop trigger outage")).await.unwrap();
+    ada.ok("POST /versions/a").await;
+    assert_eq!(ada.paths("/a/sub").await, ["/a/sub/old"]);
+}
+
 #[tokio::test]
 async fn no_restore_merges_a_folder_into_its_namesake() {
     let site = Site::start(&[]);
