@@ -34,6 +34,27 @@ async fn a_purge_spares_the_files_of_a_deleted_namesake() {
     assert_eq!(ada.paths("/a/sub").await, ["/a/sub/old"]);
 }
 
+/// Once a deleted folder is purged, its path means its namesake, which a retry would destroy.
+#[tokio::test]
+async fn a_purge_that_has_removed_its_folder_cannot_fail() {
+    let data = Data::local();
+    let nodes = [start(&data, &[])];
+    let ada = Device::of(&nodes, "ada").await;
+    reuse(&ada, "/a").await;
+    ada.delete("/a").await;
+
+    let db = database(&data).await;
+    let outage = "create trigger outage before update on owners
+        when new.seq = old.seq and (select count(*) from trash where path = '/a') = 1
+        begin select raise(abort, 'outage'); end";
+    db.execute(sql!(outage)).await.unwrap();
+    assert_eq!(ada.status("DELETE /versions/a").await, 200);
+
+    db.execute(sql!("drop trigger outage")).await.unwrap();
+    ada.ok("POST /versions/a").await;
+    assert_eq!(ada.paths("/a/sub").await, ["/a/sub/old"]);
+}
+
 #[tokio::test]
 async fn no_restore_merges_a_folder_into_its_namesake() {
     let site = Site::start(&[]);
@@ -55,6 +76,47 @@ async fn no_restore_merges_a_folder_into_its_namesake() {
         assert_eq!(restored["path"], format!("{folder} (conflict 1){below}"));
         assert_eq!(ada.get(&format!("{folder} (conflict 1)/sub/old")).await, b"old");
         assert_eq!(ada.paths(&format!("{folder}/sub")).await, [format!("{folder}/sub/new")]);
+    }
+}
+
+#[tokio::test]
+async fn a_restored_folder_takes_its_name_back() {
+    let site = Site::start(&[]);
+    let ada = site.device("ada").await;
+    let (_, deletion) = reuse(&ada, "/a").await;
+    ada.save("/a/gone", "gone", None).await;
+    ada.delete("/a/gone").await;
+
+    for _ in 0..2 {
+        assert_eq!(ada.json(&format!("POST /versions/a?version={deletion}")).await["path"], "/a");
+        assert_eq!(ada.paths("").await, ["/a", "/a (conflict 1)"]);
+        assert_eq!(ada.paths("/a/sub").await, ["/a/sub/old"]);
+        assert_eq!(ada.paths("/a (conflict 1)/sub").await, ["/a (conflict 1)/sub/new"]);
+    }
+
+    assert_eq!(ada.status("POST /versions/a/gone").await, 404);
+    ada.ok("DELETE /versions/a").await;
+    ada.ok("POST /versions/a (conflict 1)/gone").await;
+}
+
+#[tokio::test]
+async fn a_shared_or_locked_namesake_keeps_its_name() {
+    let site = Site::start(&[]);
+    let ada = site.device("ada").await;
+
+    for case in 0..3 {
+        let folder = &format!("/{case}/a");
+        let (_, deletion) = reuse(&ada, folder).await;
+        let new = &format!("{folder}/sub/new");
+        match case {
+            0 => ada.share(&format!("/{case}")).await,
+            1 => ada.share(new).await,
+            _ => ada.lock(new, "0").await,
+        };
+
+        let line = format!("POST /versions{folder}?version={deletion}&publish=true");
+        assert_eq!(ada.json(&line).await["path"], format!("{folder} (conflict 1)"));
+        assert_eq!(ada.get(new).await, b"new");
     }
 }
 
@@ -104,7 +166,7 @@ async fn an_edit_or_a_save_takes_no_history_from_a_namesake() {
 
     ada.ok(&format!("POST /versions/a?version={deletion}")).await;
     for name in ["edited", "saved"] {
-        assert_eq!(ada.get(&format!("/a (conflict 1)/{name}")).await, b"old");
+        assert_eq!(ada.get(&format!("/a/{name}")).await, b"old");
     }
 }
 
