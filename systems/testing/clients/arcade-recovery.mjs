@@ -32,8 +32,13 @@ async function signInTo(page, system) {
   await page.goto(urlOf(system));
 }
 
-const rememberKey = (page) =>
-  page.addInitScript((key) => sessionStorage.setItem("secret", key), key);
+// Puts an item into the storage of each document but `about:blank`, which has none.
+function store(page, storage, name, value) {
+  const set = ([storage, name, value]) => location.host && window[storage].setItem(name, value);
+  return page.addInitScript(set, [storage, name, value]);
+}
+
+const rememberKey = (page) => store(page, "sessionStorage", "secret", key);
 
 async function attachPicture(page, input) {
   const buffer = await readFile("../../feed/web/avatar.png");
@@ -81,14 +86,14 @@ async function checkRefusedMessageIsReported(page) {
 const PAGES = {
   arcade: {
     url: `${arcadeUrl}#token=${token}`,
-    prepare: (page) => page.addInitScript(() => sessionStorage.setItem("traffic", "off")),
+    prepare: (page) => store(page, "sessionStorage", "traffic", "off"),
     shows: ["#sign-out", "[data-id=files][data-state=running]"],
   },
   gateway: { url: consoleUrl, shows: ["#live[data-on=true]", "#upstreams :text('chat')"] },
   // This also covers signing in with a ticket.
   notify: {
     url: `${arcadeUrl}#open=notify`,
-    prepare: (page) => page.addInitScript((token) => localStorage.setItem("token", token), token),
+    prepare: (page) => store(page, "localStorage", "token", token),
     reset: (page) => page.context().clearCookies(),
     shows: ["#live[data-on=true]", "#zone", "#preferences .row", "#providers .row", "#sign-out"],
     async work(page) {
