@@ -299,6 +299,7 @@ function attachmentRowOf(file) {
   const uploadedPath = standIns.has(file) ? uploads.get(file)?.path : null;
   const src = uploadedPath ?? URL.createObjectURL(file);
   const preview = element(file.type.startsWith("video/") ? "video" : "img", { src, alt: "" });
+  keepLoading(preview);
 
   const removeButton = element("button", {
     type: "button",

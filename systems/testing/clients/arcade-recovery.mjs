@@ -7,6 +7,8 @@ import { typeInto } from "./person.mjs";
 import { waitUntil } from "./wait.mjs";
 
 const TIMEOUT_MS = 90_000;
+// Together, these use all parts of the shared code: signing in, loads, pictures, and deadlines.
+const SHORT_RUN = ["notify", "limiter", "shortener"];
 const FAULTS = {
   "no answer": (route) => route.abort(),
   "status 503": (route) => route.fulfill({ status: 503, json: { detail: "Try later." } }),
@@ -38,6 +40,7 @@ function store(page, storage, name, value) {
   return page.addInitScript(set, [storage, name, value]);
 }
 
+const turnTrafficOff = (page) => store(page, "sessionStorage", "traffic", "off");
 const rememberKey = (page) => store(page, "sessionStorage", "secret", key);
 
 async function attachPicture(page, input) {
@@ -86,14 +89,17 @@ async function checkRefusedMessageIsReported(page) {
 const PAGES = {
   arcade: {
     url: `${arcadeUrl}#token=${token}`,
-    prepare: (page) => store(page, "sessionStorage", "traffic", "off"),
+    prepare: turnTrafficOff,
     shows: ["#sign-out", "[data-id=files][data-state=running]"],
   },
   gateway: { url: consoleUrl, shows: ["#live[data-on=true]", "#upstreams :text('chat')"] },
   // This also covers signing in with a ticket.
   notify: {
     url: `${arcadeUrl}#open=notify`,
-    prepare: (page) => store(page, "localStorage", "token", token),
+    async prepare(page) {
+      await turnTrafficOff(page);
+      await store(page, "localStorage", "token", token);
+    },
     reset: (page) => page.context().clearCookies(),
     shows: ["#live[data-on=true]", "#zone", "#preferences .row", "#providers .row", "#sign-out"],
     async work(page) {
@@ -281,7 +287,13 @@ async function checkPage(name, { url, prepare, reset, shows, work }) {
   await page.close();
 }
 
-// The pages mostly wait for their next attempt, so check them side by side.
-await Promise.all(Object.entries(PAGES).map(([name, page]) => checkPage(name, page)));
+// The pages often wait for their next attempt, so check two at a time.
+const remaining = Object.entries(PAGES).filter(
+  ([name]) => process.env.VOUSSOIR_LONG || SHORT_RUN.includes(name),
+);
+async function checkRemainingPages() {
+  while (remaining.length > 0) await checkPage(...remaining.shift());
+}
+await Promise.all([checkRemainingPages(), checkRemainingPages()]);
 await browser.close();
 console.log("passed");

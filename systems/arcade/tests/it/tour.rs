@@ -100,6 +100,9 @@ async fn each_page_recovers_from_a_failure_of_each_of_its_first_requests() {
     let arcade = Arcade::start(&[]).await;
     let [token, key] = ["operator", "api-key"].map(|name| arcade.secret(name));
     client("arcade-recovery.mjs", &[&arcade.program.url("/"), &token, &arcade.console("/"), &key]);
+    if !is_long() {
+        testing::skip("all pages but three need VOUSSOIR_LONG=1");
+    }
 }
 
 /// With `SCREENSHOTS=DIRECTORY`, this test saves a screenshot of each page.
