@@ -13,10 +13,13 @@ const [origin, token] = process.argv.slice(2);
 const files = ["../../common/src/page/shared.js", "../../chat/web/client.js"];
 const source = files.map((file) => readFileSync(new URL(file, import.meta.url))).join("");
 const Client = runInNewContext(`${source}; Client`, {
+  AbortController,
+  AbortSignal,
   WebSocket,
   setTimeout,
   clearTimeout,
   addEventListener() {},
+  document: { querySelectorAll: () => [] },
   location: { origin },
   sessionStorage: { getItem: () => null },
   fetch: (path, options) => fetch(origin + path, options),
