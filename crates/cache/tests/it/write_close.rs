@@ -10,7 +10,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 use voussoir_cache::CacheEvent;
 use voussoir_cache::write_behind::{
-    BatchError, PutError, Store, Write, WriteBehind, WriteBehindBuilder,
+    BatchError, QueueError, Store, Write, WriteBehind, WriteBehindBuilder,
 };
 
 use crate::support::{Mode, Polled, SEC, all_modes, modes, started, tokio_clock};
@@ -66,14 +66,14 @@ async fn close_writes_pending_changes_and_refuses_new_ones() {
 
         let close = started(queue.close(5 * SEC));
         assert!(waiting.is_woken());
-        assert_matches!(waiting.poll(), Poll::Ready(Err(PutError::Closed { key: 2, .. })));
+        assert_matches!(waiting.poll(), Poll::Ready(Err(QueueError::Closed { key: 2, .. })));
         drop(close);
 
         queue.close(5 * SEC).await.unwrap();
         let refusal = queue.put(1, 1).unwrap_err();
         assert!(refusal.to_string().starts_with("write queue closed"), "{refusal}");
-        assert_matches!(queue.delete_async(1).await, Err(PutError::Closed { value: None, .. }));
-        assert_matches!(queue.put_and_flush(1, 1).err(), Some(PutError::Closed { .. }));
+        assert_matches!(queue.delete_async(1).await, Err(QueueError::Closed { value: None, .. }));
+        assert_matches!(queue.put_and_flush(1, 1).err(), Some(QueueError::Closed { .. }));
         assert_eq!((queue.stats().written, queue.stats().rejected), (1, 4));
     }
 }

@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use test_support::{cases, size};
 use tokio::time::sleep;
 use voussoir_cache::write_behind::{
-    BatchError, PutError, Store, Write, WriteBehind, WriteBehindBuilder,
+    BatchError, QueueError, Store, Write, WriteBehind, WriteBehindBuilder,
 };
 use voussoir_core::internal::Random;
 
@@ -178,7 +178,7 @@ async fn each_change_of_a_key_takes_room_and_is_handed_back() {
         make(&queue, (key, value));
         assert_eq!(queue.get(&key, || ready(Err("not needed"))).await, Ok(value));
     }
-    assert_matches!(queue.put(1, 0), Err(PutError::Full { .. }));
+    assert_matches!(queue.put(1, 0), Err(QueueError::Full { .. }));
 
     let error = queue.close(SEC).await.unwrap_err();
     assert_eq!((error.pending, queue.stats().pending), (4, 4));

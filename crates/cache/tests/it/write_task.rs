@@ -13,7 +13,7 @@ use tokio::runtime::Builder;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use voussoir_cache::write_behind::{
-    BatchError, FlushError, PutError, Store, Write, WriteBehind, WriteBehindBuilder, WriteError,
+    BatchError, FlushError, QueueError, Store, Write, WriteBehind, WriteBehindBuilder, WriteError,
 };
 use voussoir_core::ManualClock;
 
@@ -222,9 +222,9 @@ async fn without_its_task_a_queue_makes_nobody_wait() {
 
         assert!(result.is_woken() && producer.is_woken() && flush.is_woken());
         assert_matches!(result.poll(), Poll::Ready(Err(WriteError::Unconfirmed)));
-        assert_matches!(producer.poll(), Poll::Ready(Err(PutError::Closed { .. })));
+        assert_matches!(producer.poll(), Poll::Ready(Err(QueueError::Closed { .. })));
         assert_matches!(flush.poll(), Poll::Ready(Err(error)) if error.pending == 1001);
-        assert_matches!(queue.put(0, ()), Err(PutError::Closed { .. }));
+        assert_matches!(queue.put(0, ()), Err(QueueError::Closed { .. }));
     }
 }
 
