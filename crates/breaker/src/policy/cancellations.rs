@@ -1,6 +1,6 @@
 //! Tells an overloaded service from an impatient caller.
 //!
-//! The retry and hedge budgets react to attempts that time out. If all callers leave before that,
+//! The retry and hedge budgets react to attempts that time out. If all callers cancel before that,
 //! only their cancellations show the overload. But one cancellation shows nothing: a user may have
 //! typed the next letter, and the call that follows needs its retry or hedge more than any other.
 
@@ -10,7 +10,7 @@ use std::time::Duration;
 use voussoir_core::Nanos;
 
 /// How long cancellations must go on without a success. A count would not do, because `try_join`
-/// cancels many calls at once.
+/// cancels many calls together.
 const OVERLOAD: Duration = Duration::from_secs(10);
 
 /// An older cancellation belongs to another incident. Otherwise, two visitors who leave during

@@ -1,4 +1,4 @@
-//! Callers that leave before a retry or a hedge ends. Lasting cancellations count as an overload,
+//! Callers that cancel a running retry or hedge. Lasting cancellations count as an overload,
 //! and ordinary ones must not disarm the calls that follow.
 
 mod hedged_scenes;

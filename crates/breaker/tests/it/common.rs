@@ -68,7 +68,7 @@ impl Events {
 /// Asserts that a stalled service is healthy again after two minutes.
 ///
 /// Between them, the processes make 48 calls per second. The service can handle 80, finishes even
-/// the calls that have timed out, and begins with a backlog of 5 s. Callers leave after their
+/// the calls that have timed out, and begins with a backlog of 5 s. Callers cancel after their
 /// `patience`.
 pub(crate) async fn assert_fleet_recovers(
     processes: usize,
