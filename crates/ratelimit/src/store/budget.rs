@@ -48,40 +48,40 @@ impl Store {
 
     /// Corrects a charge, and ends its hold.
     pub(crate) fn settle(&self, plan: &Plan, charge: Charge, estimate: u32, actual: u32) {
-        let Charge { hash, is_custom, charged_at, hold } = charge;
-        let mut shard = self.shard(hash).lock();
-
-        let mut is_replaced = false;
-        if let Some(serial) = hold
-            && let Some(holds) = &mut shard.holds
-        {
-            let count = self.count_id(plan, is_custom);
-            is_replaced = holds.end(&Hold { hash, count, charged_at, serial });
-        }
-        if actual == estimate && !is_replaced {
-            return;
-        }
-
+        let Charge { hash, is_custom, charged_at, mut hold } = charge;
         let charged_limits = plan.limits();
-        let settlement = Settlement { charged_limits, charged_at, estimate, actual, is_replaced };
-        loop {
-            let (result, scope) = if is_custom {
-                let limit = charged_limits[0];
-                let now = self.exact_time(&mut shard);
-                (shard.custom.settle(hash, limit, &settlement, now), Scope::Custom(limit))
-            } else {
-                let Shard { time, tables, index, .. } = &mut *shard;
-                let name = (tables.len() > 1).then(|| plan.name());
-                let table = table::of_plan(tables, index.as_ref(), name);
-                let is_coarse = table.is_coarse && self.lag > 0;
-                *time = if is_coarse { self.recent().max(*time) } else { self.now() };
-                (table.settle(hash, &settlement, *time), Scope::Plan(name))
-            };
+        let scope = if is_custom {
+            Scope::Custom(charged_limits[0])
+        } else {
+            Scope::Plan(Some(plan.name()))
+        };
 
-            let Err(turn) = result else { return };
-            self.make_room(shard, turn, scope);
-            shard = self.shard(hash).lock();
-        }
+        let mut settlement =
+            Settlement { charged_limits, charged_at, estimate, actual, is_replaced: false };
+        self.with_room(hash, scope, |shard| {
+            // Only the first attempt ends the hold.
+            if let Some(serial) = hold.take()
+                && let Some(holds) = &mut shard.holds
+            {
+                let count = self.count_id(plan, is_custom);
+                settlement.is_replaced = holds.end(&Hold { hash, count, charged_at, serial });
+            }
+
+            match scope {
+                _ if actual == estimate && !settlement.is_replaced => Ok(()),
+                Scope::Plan(name) => {
+                    let Shard { time, tables, index, .. } = shard;
+                    let name = name.filter(|_| tables.len() > 1);
+                    let table = table::of_plan(tables, index.as_ref(), name);
+                    self.advance(time, table.is_coarse);
+                    table.settle(hash, &settlement, *time)
+                }
+                Scope::Custom(limit) => {
+                    let now = self.exact_time(shard);
+                    shard.custom.settle(hash, limit, &settlement, now)
+                }
+            }
+        });
     }
 
     pub(crate) fn raise(
@@ -91,33 +91,29 @@ impl Store {
         used: u32,
         as_of: u64,
     ) -> Result<(), ConfigError> {
-        loop {
-            let mut shard = self.shard(hash).lock();
-            let now = self.exact_time(&mut shard);
-
-            let result = match scope {
+        self.with_room(hash, scope, |shard| {
+            let now = self.exact_time(shard);
+            let (is_raised, count) = match scope {
                 Scope::Plan(name) => {
-                    let Shard { tables, index, .. } = &mut *shard;
-                    let table = table::of_plan(tables, index.as_ref(), name);
-                    require_month(table.plan.limits(), name.is_some())?;
-                    let count = self.plan_id(&table.plan);
-                    table.raise(hash, used, as_of, now).map(|raised| raised.then_some(count))
+                    let table = table::of_plan(&mut shard.tables, shard.index.as_ref(), name);
+                    if let Err(error) = require_month(table.plan.limits(), name.is_some()) {
+                        return Ok(Err(error));
+                    }
+                    (table.raise(hash, used, as_of, now)?, self.plan_id(&table.plan))
                 }
                 Scope::Custom(limit) => {
-                    require_month(&[limit], true)?;
-                    let result = shard.custom.raise(hash, limit, used, as_of, now);
-                    result.map(|raised| raised.then_some(CountId::CUSTOM_MONTH))
+                    if let Err(error) = require_month(&[limit], true) {
+                        return Ok(Err(error));
+                    }
+                    (shard.custom.raise(hash, limit, used, as_of, now)?, CountId::CUSTOM_MONTH)
                 }
             };
-            match result {
-                Ok(Some(count)) => {
-                    self.replace_estimates(&mut shard, hash, count);
-                    return Ok(());
-                }
-                Ok(None) => return Ok(()),
-                Err(turn) => self.make_room(shard, turn, scope),
+
+            if is_raised {
+                self.replace_estimates(shard, hash, count);
             }
-        }
+            Ok(Ok(()))
+        })
     }
 
     /// Records a reservation that was just checked, and begins its hold if it needs one.
