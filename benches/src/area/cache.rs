@@ -4,16 +4,23 @@
 //! Zipf's law with exponent 0.99. Each crate uses its default hasher. The rows "small cache" have
 //! 10,000 entries, and the rows that measure memory or replay recorded traces also have their own
 //! sizes.
+//!
+//! `quick_cache` has four shards for each core, which makes two threads on a small machine meet
+//! often. In each case that also runs with two threads, it therefore runs again with as many shards
+//! as our cache, and its better result counts.
 
 use alloc::sync::Arc;
 use core::cell::Cell;
 use core::convert::Infallible;
+use core::num::Wrapping;
 use core::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use core::time::Duration;
 use std::path::Path;
 use std::sync::LazyLock;
 
 use metrics::Counter;
+use quick_cache::sync::DefaultLifecycle;
+use quick_cache::{DefaultHashBuilder, OptionsBuilder, UnitWeighter, Weighter};
 use voussoir::cache::{Cache, Eviction, observe};
 
 use super::Area;
@@ -40,6 +47,7 @@ fn cases(inputs: &Inputs) -> Vec<Case> {
         let moka = || moka::sync::Cache::<u64, u64>::new(capacity as u64);
         let peers = vec![
             feed.shared("quick_cache", work, Quick::new(capacity)),
+            feed.shared(SHARDED, work, sharded(capacity)),
             feed.shared("moka", work, moka()),
             feed.shared("TinyUFO", work, tinyufo::TinyUfo::new(capacity, capacity)),
             feed.shared("foyer S3-FIFO", work, foyer),
@@ -50,6 +58,7 @@ fn cases(inputs: &Inputs) -> Vec<Case> {
 
         let peers = vec![
             feed.shared("quick_cache", work, Quick::new(capacity)),
+            feed.shared(SHARDED, work, sharded(capacity)),
             feed.shared("moka", work, moka()),
         ];
         let tiny_lfu = feed.shared("voussoir", work, ours(capacity, Eviction::TinyLfu));
@@ -98,11 +107,15 @@ fn with_metrics(name: &str, feed: &Feed, work: Work) -> Timed {
     let ours = Cache::builder(feed.capacity as u64).observer(observe::metrics("numbers"));
     let ours: Cache<u64, u64> = ours.build().expect("valid options");
 
-    let [misses, hits] = ["miss", "hit"].map(|it| metrics::counter!("reads", "result" => it));
-    let evictions = metrics::counter!("evictions");
-    let peer = Counted { cache: Quick::new(feed.capacity), misses, hits, evictions };
+    let counted = |cache| {
+        let [misses, hits] = ["miss", "hit"].map(|it| metrics::counter!("reads", "result" => it));
+        Counted { cache, misses, hits, evictions: metrics::counter!("evictions") }
+    };
 
-    let peers = vec![feed.shared("quick_cache", work, peer)];
+    let peers = vec![
+        feed.shared("quick_cache", work, counted(Quick::new(feed.capacity))),
+        feed.shared(SHARDED, work, counted(sharded(feed.capacity))),
+    ];
     Timed::new(name, feed.shared("voussoir", work, ours), peers)
 }
 
@@ -146,7 +159,7 @@ fn blocking_loads(feed: &Feed) -> [Case; 2] {
         missing("quick_cache", move |key| quick.get_or_insert_with(&key, || query(key)).is_ok()),
         missing("moka", move |key| moka.try_get_with(key, || query(key)).is_ok()),
     ];
-    peers.map(|peer| against("blocking load", ours(), peer))
+    peers.map(|peer| against("blocking load", ours(), vec![peer]))
 }
 
 /// Like [`blocking_loads`], but on tokio. The times include one yield to the runtime.
@@ -172,7 +185,7 @@ fn async_loads(feed: &Feed) -> [Case; 2] {
     // moka's async cache does not implement `Shared`, so fill it by running loads.
     moka.run(Span { first: 0, count: feed.capacity });
 
-    [quick, moka].map(|peer| against("async load", ours(), peer))
+    [quick, moka].map(|peer| against("async load", ours(), vec![peer]))
 }
 
 /// Like [`async_loads`], but with the trace of the "read-through" benchmarks, in which most calls
@@ -190,15 +203,24 @@ fn async_lookups(feed: &Feed) -> [Case; 2] {
         quick.get_or_insert_async(&key, async_query(key)).await.is_ok()
     });
 
+    // With a value type that no other row uses, the compiler inlines the lookup, as it would in a
+    // service that reads its cache in one place.
+    let inlined = quick_cache::sync::Cache::new(feed.capacity);
+    let inlined = feed.replaying("quick_cache, inlined", async move |key| {
+        let load = async move { async_query(key).await.map(Wrapping) };
+        inlined.get_or_insert_async(&key, load).await.is_ok()
+    });
+
     let moka = moka::future::Cache::new(feed.capacity as u64);
     let moka = feed
         .replaying("moka", async move |key| moka.try_get_with(key, async_query(key)).await.is_ok());
 
-    [quick, moka].map(|peer| against("async lookup on a trace", ours(), peer))
+    [vec![quick, inlined], vec![moka]].map(|it| against("async lookup on a trace", ours(), it))
 }
 
-fn against(task: &str, ours: Contestant, peer: Contestant) -> Case {
-    Timed::new(format!("{task}, against {}", peer.name()), ours, vec![peer]).single().into()
+/// Creates a case that is named after the first of the `variants` of one crate.
+fn against(task: &str, ours: Contestant, variants: Vec<Contestant>) -> Case {
+    Timed::new(format!("{task}, against {}", variants[0].name()), ours, variants).single().into()
 }
 
 #[expect(clippy::unnecessary_wraps, reason = "the caches take loaders that can fail")]
@@ -224,6 +246,7 @@ fn weighted_churn(feed: &Feed) -> Case {
 
     let peers = vec![
         feed.shared("quick_cache", Work::Churn, quick),
+        feed.shared(SHARDED, Work::Churn, sharded_with(ByValue, feed.capacity, capacity)),
         feed.shared("moka", Work::Churn, moka.build()),
     ];
     Timed::new("churn, with weights", feed.shared("voussoir", Work::Churn, ours), peers).into()
@@ -453,10 +476,33 @@ fn ours(capacity: usize, policy: Eviction) -> Cache<u64, u64> {
 type Quick = quick_cache::sync::Cache<u64, u64>;
 type WeightedQuick = quick_cache::sync::Cache<u64, u64, ByValue>;
 
+const SHARDED: &str = "quick_cache, 64 shards";
+
+/// Creates a `quick_cache` with as many shards as our cache has on two cores.
+pub(super) fn sharded(capacity: usize) -> Quick {
+    sharded_with(UnitWeighter, capacity, capacity as u64)
+}
+
+fn sharded_with<W>(
+    weighter: W,
+    entries: usize,
+    weight: u64,
+) -> quick_cache::sync::Cache<u64, u64, W>
+where
+    W: Weighter<u64, u64> + Clone,
+{
+    let mut options = OptionsBuilder::new();
+    options.shards(64).estimated_items_capacity(entries).weight_capacity(weight);
+    let options = options.build().expect("valid options");
+
+    let hasher = DefaultHashBuilder::default();
+    quick_cache::sync::Cache::with_options(options, weighter, hasher, DefaultLifecycle::default())
+}
+
 #[derive(Clone)]
 struct ByValue;
 
-impl quick_cache::Weighter<u64, u64> for ByValue {
+impl Weighter<u64, u64> for ByValue {
     fn weight(&self, _: &u64, value: &u64) -> u64 {
         weight_of(*value).into()
     }

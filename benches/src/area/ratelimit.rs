@@ -4,7 +4,8 @@
 //! denied, or already used up.
 //!
 //! By default, governor hashes its keys with the standard library's hasher. In the rows "same
-//! hasher", it gets ahash, which voussoir uses.
+//! hasher", it gets ahash, which voussoir uses. With many keys, it also runs with as many shards as
+//! our limiter has on two cores, where its default is 8.
 
 use alloc::sync::Arc;
 use core::hash::BuildHasher;
@@ -16,6 +17,8 @@ use std::hash::RandomState;
 use std::time::Instant;
 
 use governor::Quota;
+use governor::clock::DefaultClock;
+use governor::state::keyed::DashMapStateStore;
 use voussoir::ratelimit::{CalendarMonth, Limit, Plan, RateLimiter, TokenBucket, observe};
 
 use super::Area;
@@ -70,6 +73,9 @@ fn cases(inputs: &Inputs) -> Vec<Case> {
     cases.push(memory("String", by_string.keys()));
     cases
 }
+
+/// The shards of our limiter on two cores.
+pub(super) const SHARDS: usize = 128;
 
 const TEN_MIB: NonZeroU32 = NonZeroU32::new(10 << 20).unwrap();
 
@@ -323,14 +329,19 @@ where
     let ours = RateLimiter::new(rule.ours());
     let dashmap = governor::RateLimiter::dashmap_with_hasher(rule.governor(), S::default());
     let hashmap = governor::RateLimiter::hashmap_with_hasher(rule.governor(), S::default());
+    let store = DashMapStateStore::with_hasher_and_shard_amount(S::default(), SHARDS);
+    let sharded =
+        governor::RateLimiter::<K, _, _>::new(rule.governor(), store, DefaultClock::default());
     for key in requests.keys().iter() {
-        let _ = (ours.check(key), dashmap.check_key(key), hashmap.check_key(key));
+        let _ = ours.check(key);
+        let _ = (dashmap.check_key(key), hashmap.check_key(key), sharded.check_key(key));
     }
 
     let ours = requests.contestant("voussoir", move |key| ours.check(key).is_allowed());
     let peers = vec![
         requests.contestant("governor", move |key| dashmap.check_key(key).is_ok()),
         requests.contestant("governor, HashMap", move |key| hashmap.check_key(key).is_ok()),
+        requests.contestant("governor, 128 shards", move |key| sharded.check_key(key).is_ok()),
     ];
     let name = format!("keyed {} {kind}", rule.verb());
     rule.timed(name, ours, peers).floor(Floor::Lock).allocations().into()

@@ -67,10 +67,15 @@ fn markdown(table: &[Line<'_>]) -> String {
             (None, Some(floor)) => format!("none; the floor is {}", with_unit(floor, row.unit)),
             (None, None) => "none".to_owned(),
         };
-        let ratio = row.cost_ratio().map_or_default(|ratio| format!("{ratio:.2}"));
+        let ratio = row.cost_ratio().map_or_default(rounded);
         let _ = writeln!(markdown, "| {label} | {ours} | {other} | {ratio} |");
     }
     markdown
+}
+
+/// Writes a ratio with two decimals, unless that would round it to 0.
+fn rounded(ratio: f64) -> String {
+    if ratio < 0.005 { "below 0.01".to_owned() } else { format!("{ratio:.2}") }
 }
 
 fn with_unit(figure: f64, unit: Unit) -> String {
