@@ -3,8 +3,8 @@
 //! An attachment's content is in the object store, and a database row charges its size to the
 //! owner's quota. No transaction covers both, so the row is the source of truth, and a cleanup job
 //! deletes the object if it has no row. We enqueue that job before an upload begins, and in the
-//! same transaction as each deletion. A crash between any two steps therefore never leaves an
-//! object behind permanently.
+//! same transaction as each deletion. A crash between any two steps therefore leaves no
+//! object behind, except during the first download of an older file (see `Stored::respond`).
 
 use std::time::Duration;
 

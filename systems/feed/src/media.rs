@@ -1,7 +1,8 @@
 //! Images and videos, in a directory or in S3.
 //!
 //! A file's database row is inserted before its object is written, and removed only after the
-//! object is deleted. A crash therefore leaves no orphaned objects.
+//! object is deleted. A crash therefore leaves no orphaned objects, except during the first
+//! download of an older file (see [`Stored::respond`]).
 
 use axum::body::Bytes;
 use axum::response::Response;

@@ -1,8 +1,8 @@
 //! Serves stored attachments, and cleans those of earlier programs on their first download.
 //!
 //! The cleaned file replaces the object, and the attachment's row then records the result, so later
-//! downloads cost nothing extra. Cleaning a file again does not change it. It is therefore harmless
-//! if several nodes clean the same file, or if a node crashes between the two steps.
+//! downloads cost nothing extra. Cleaning a file again does not change it. Several nodes may
+//! therefore clean the same file, and the next download repeats the work after a crash.
 
 use std::pin::pin;
 
@@ -70,7 +70,9 @@ impl Stored {
     /// Like [`Objects::respond`], but never sends another user's metadata.
     ///
     /// `record` returns the statement that sets the state in the attachment's row. The statement
-    /// must match no row once the attachment's deletion has begun.
+    /// must match no row once the attachment's deletion has begun, so that a cleaned file that was
+    /// written after the deletion is deleted again. If the node crashes in between, or the database
+    /// or that deletion fails, the cleaned object stays, although nobody can download it.
     ///
     /// # Errors
     ///
