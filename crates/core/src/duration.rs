@@ -90,18 +90,12 @@ pub fn parse(text: &str) -> Result<Duration, ConfigError> {
 /// Formats `duration` so that [`parse`] can read it back exactly, for example as `1h30m`,
 /// `1s500ms`, or `0s`.
 pub fn text(duration: Duration) -> impl fmt::Display {
-    Text(duration)
-}
-
-struct Text(Duration);
-
-impl fmt::Display for Text {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if self.0.is_zero() {
+    fmt::from_fn(move |f| {
+        if duration.is_zero() {
             return f.write_str("0s");
         }
 
-        let mut rest = self.0.as_nanos();
+        let mut rest = duration.as_nanos();
         for unit in Unit::LARGEST_FIRST {
             let count = rest / u128::from(unit.nanos());
             rest %= u128::from(unit.nanos());
@@ -110,7 +104,7 @@ impl fmt::Display for Text {
             }
         }
         Ok(())
-    }
+    })
 }
 
 struct Reader<'a> {
@@ -118,47 +112,43 @@ struct Reader<'a> {
     at: usize,
 }
 
-impl Reader<'_> {
-    fn rest(&self) -> &str {
+impl<'a> Reader<'a> {
+    fn rest(&self) -> &'a str {
         &self.text[self.at..]
     }
 
-    fn take_while(&mut self, wanted: impl Fn(char) -> bool) -> (usize, usize) {
-        let start = self.at;
+    fn take_while(&mut self, wanted: impl Fn(char) -> bool) -> &'a str {
         let rest = self.rest();
-        self.at += rest.find(|c| !wanted(c)).unwrap_or(rest.len());
-        (start, self.at)
+        let len = rest.find(|c| !wanted(c)).unwrap_or(rest.len());
+        self.at += len;
+        &rest[..len]
     }
 
     fn skip_blanks(&mut self) {
         self.take_while(char::is_whitespace);
     }
 
+    fn digits(&mut self) -> Result<&'a str, ConfigError> {
+        let digits = self.take_while(|c| c.is_ascii_digit());
+        if digits.is_empty() { Err(self.error_at(self.at, NUMBER)) } else { Ok(digits) }
+    }
+
     /// Reads a decimal number and returns its whole part and its fraction in units of 10^-18.
     fn number(&mut self) -> Result<(u64, u64), ConfigError> {
-        let (start, end) = self.take_while(|c| c.is_ascii_digit());
-        if start == end {
-            return Err(self.error_at(start, NUMBER));
-        }
-
-        let whole = self.text[start..end].parse().map_err(|_| self.error_at(start, MAX_LENGTH))?;
+        let start = self.at;
+        let whole = self.digits()?.parse().map_err(|_| self.error_at(start, MAX_LENGTH))?;
         if !self.rest().starts_with('.') {
             return Ok((whole, 0));
         }
 
         self.at += 1;
-        let (start, end) = self.take_while(|c| c.is_ascii_digit());
-        if start == end {
-            return Err(self.error_at(start, NUMBER));
-        }
-
-        let digits = self.text[start..end].bytes().chain(std::iter::repeat(b'0')).take(18);
+        let digits = self.digits()?.bytes().chain(std::iter::repeat(b'0')).take(18);
         Ok((whole, digits.fold(0, |sum, digit| sum * 10 + u64::from(digit - b'0'))))
     }
 
     fn unit(&mut self) -> Result<Unit, ConfigError> {
-        let (start, end) = self.take_while(char::is_alphabetic);
-        Unit::named(&self.text[start..end]).ok_or_else(|| self.error_at(start, UNIT))
+        let start = self.at;
+        Unit::named(self.take_while(char::is_alphabetic)).ok_or_else(|| self.error_at(start, UNIT))
     }
 
     fn error_at(&self, byte: usize, expected: &'static str) -> ConfigError {

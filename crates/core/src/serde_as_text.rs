@@ -1,5 +1,4 @@
-/// Implements the traits of `serde` for a type with `Display` and `FromStr`. Not part of the public
-/// API.
+/// Implements the traits of `serde` for a type with `Display` and `FromStr`.
 #[doc(hidden)]
 #[macro_export]
 macro_rules! serde_as_text {

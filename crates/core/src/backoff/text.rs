@@ -36,15 +36,10 @@ impl FromStr for Backoff {
                 let end = 1 + steps.len();
                 (Self::steps(steps)?, end)
             }
-            _ => match delay(0) {
-                Ok(delay) => (Self::fixed(delay), 1),
-                Err(_) => {
-                    return Err(expected(
-                        0,
-                        "fixed, exponential, steps, or a duration such as 100ms",
-                    ));
-                }
-            },
+            _ => {
+                let kinds = "fixed, exponential, steps, or a duration such as 100ms";
+                (Self::fixed(delay(0).map_err(|_| expected(0, kinds))?), 1)
+            }
         };
 
         let has_factor = matches!(backoff.curve, Curve::Exponential { .. });

@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 
 use crate::Nanos;
 
+/// Monotonic times begin at a year, so that subtracting a duration does not saturate at zero.
 pub(super) const YEAR: Duration = Duration::from_hours(365 * 24);
 
 /// The reference point for conversions. The clock's origin lies a year earlier, but we cannot store

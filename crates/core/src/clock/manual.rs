@@ -28,12 +28,12 @@ const YIELDS_PER_STEP: u32 = 128;
 /// let manual = ManualClock::new();
 /// let clock = Clock::from(&manual);
 /// let task = tokio::spawn(async move {
-///     clock.sleep(Duration::from_secs(60)).await;
+///     clock.sleep(Duration::from_mins(1)).await;
 ///     clock.now()
 /// });
 /// tokio::task::yield_now().await; // in a `#[tokio::test]`, the task now begins to sleep
 ///
-/// manual.advance(Duration::from_secs(60));
+/// manual.advance(Duration::from_mins(1));
 /// assert_eq!(task.await?, Nanos::from_secs(60));
 /// # Ok(()) }
 /// ```

@@ -19,8 +19,7 @@ const MAX_TIMER_MILLIS: u128 = i32::MAX as u128;
 
 static FIRST_READING: LazyLock<Instant> = LazyLock::new(Instant::now);
 
-/// Returns the time since the first reading plus a year. The extra year lets callers subtract a
-/// duration without saturating at zero.
+/// Returns the time since the first reading plus a [`YEAR`].
 pub(super) fn now() -> Nanos {
     Nanos::from_duration(YEAR + FIRST_READING.elapsed())
 }

@@ -65,14 +65,12 @@ impl Unit {
     /// Returns `whole + fraction / 10^18` times this unit as a [`Duration`], or `None` if it does
     /// not fit.
     pub(super) fn times(self, whole: u64, fraction: u64) -> Option<Duration> {
-        const SECOND: u128 = Unit::Second.nanos() as u128;
         let unit = u128::from(self.nanos());
 
         // This cannot overflow. The largest unit, a day, has 86.4e12 ns, so `fraction * unit` is
         // below 10^18 * 86.4e12 < 2^107, and the sum is at most (2^64 + 1) * 86.4e12 < 2^111.
         let nanos =
             u128::from(whole) * unit + u128::from(fraction) * unit / 1_000_000_000_000_000_000;
-        let secs = u64::try_from(nanos / SECOND).ok()?;
-        Some(Duration::new(secs, (nanos % SECOND) as u32))
+        (nanos <= Duration::MAX.as_nanos()).then(|| Duration::from_nanos_u128(nanos))
     }
 }
