@@ -45,7 +45,7 @@ impl ReplicaSet {
         Self(bits)
     }
 
-    /// Returns the set as a bit mask, in which bit `i` represents replica `i`.
+    /// Returns the set as a [bit mask](Self::from_bits).
     pub const fn to_bits(self) -> u64 {
         self.0
     }

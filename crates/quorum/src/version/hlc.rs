@@ -169,9 +169,7 @@ impl Default for HlcBuilder {
 }
 
 impl HlcBuilder {
-    /// Sets how far a timestamp may be ahead of the wall clock.
-    ///
-    /// The default is 500 ms.
+    /// Sets how far a timestamp may be ahead of the wall clock. The default is 500 ms.
     pub fn max_drift(self, max_drift: Duration) -> Self {
         Self { max_drift, ..self }
     }
