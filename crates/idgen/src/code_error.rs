@@ -1,5 +1,3 @@
-use std::fmt;
-
 use thiserror::Error;
 
 /// The error for a string or a number that is not a valid id or code.
@@ -18,7 +16,7 @@ use thiserror::Error;
 #[non_exhaustive]
 pub enum CodeError {
     /// The text is too short or too long.
-    #[error("invalid length {given}: expected {}", Length(*min, *max))]
+    #[error("invalid length {given}: expected {} characters", lengths(*min, *max))]
     Length {
         /// The length of the text in bytes.
         given: usize,
@@ -66,15 +64,6 @@ impl CodeError {
     }
 }
 
-struct Length(usize, usize);
-
-impl fmt::Display for Length {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self(min, max) = self;
-        if min == max {
-            write!(f, "{min} characters")
-        } else {
-            write!(f, "{min} to {max} characters")
-        }
-    }
+fn lengths(min: usize, max: usize) -> String {
+    if min == max { min.to_string() } else { format!("{min} to {max}") }
 }

@@ -26,10 +26,8 @@ pub(super) struct Feistel {
 
 impl Feistel {
     pub(super) fn new(capacity: u64, key: u128) -> Self {
-        let mut keys = round_keys(key);
-        let keys = array::from_fn(|_| keys.next().unwrap_or_default());
         let bits = (capacity - 1).bit_width();
-        Self { keys, capacity, half: bits.div_ceil(2) }
+        Self { keys: round_keys(key), capacity, half: bits.div_ceil(2) }
     }
 
     pub(super) const fn capacity(&self) -> u64 {
@@ -82,11 +80,11 @@ impl Feistel {
 
 /// Derives the keys of the rounds with `SplitMix64` (Steele, Lea, and Flood, 2014). Each depends on
 /// both halves of the key.
-fn round_keys(key: u128) -> impl Iterator<Item = u64> {
+fn round_keys(key: u128) -> [u64; ROUNDS] {
     const GOLDEN_RATIO: u64 = 0x9E37_79B9_7F4A_7C15;
     let mut low = key as u64;
     let high = finalize((key >> 64) as u64 ^ GOLDEN_RATIO);
-    std::iter::repeat_with(move || {
+    array::from_fn(|_| {
         low = low.wrapping_add(GOLDEN_RATIO);
         finalize(finalize(low) ^ high)
     })
