@@ -67,8 +67,8 @@ impl Points {
             words[*start as usize] = hash << bits | u64::from(owner);
         }
 
-        for range in starts.windows(2) {
-            words[range[0] as usize..range[1] as usize].sort_unstable();
+        for &[start, end] in starts.array_windows() {
+            words[start as usize..end as usize].sort_unstable();
         }
 
         let first = words[0];
@@ -121,8 +121,8 @@ impl Points {
     /// Returns the hash and the owner of every point, sorted by hash.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (u64, u32)> {
         let owner_mask = (1 << self.bits) - 1;
-        (0_u64..).zip(self.starts.windows(2)).flat_map(move |(bucket, range)| {
-            let words = &self.words[range[0] as usize..range[1] as usize];
+        (0_u64..).zip(self.starts.array_windows()).flat_map(move |(bucket, &[start, end])| {
+            let words = &self.words[start as usize..end as usize];
             words.iter().map(move |word| {
                 (bucket << (64 - self.bits) | word >> self.bits, (word & owner_mask) as u32)
             })
