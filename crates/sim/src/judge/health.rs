@@ -38,8 +38,7 @@ impl Scenario {
         self.turning_points(fault).all(|at| self.healthy_at(at).members.is_empty())
     }
 
-    /// Returns a grace period after each fault that ends while no server is healthy. `NoHarm`
-    /// ignores calls that start in these periods, unless the client has a cache.
+    /// Returns a grace period after each fault that ends while no server is healthy.
     pub(crate) fn grace_periods(&self) -> Vec<Period> {
         let ends_outage = |fault: &&Fault| {
             self.healthy_at(fault.time.end.saturating_sub(TICK)).members.is_empty()

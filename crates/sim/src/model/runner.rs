@@ -27,7 +27,7 @@ use crate::time::{TICK, nearest_tick};
 
 /// How long a run waits for unfinished calls after the last call has started. It waits for
 /// `PATIENT_TIMEOUTS` times the timeout instead if that is longer.
-const LAST_WAIT: Duration = Duration::from_secs(600);
+const LAST_WAIT: Duration = Duration::from_mins(10);
 const PATIENT_TIMEOUTS: u32 = 60;
 
 /// A type-erased client, so that the simulator is not compiled again for each client type.
@@ -265,7 +265,7 @@ mod tests {
     fn a_late_run_starts_at_the_same_time_as_the_first() {
         let first = start_after(Duration::ZERO);
         for minutes in [1, 61, 7 * 24 * 60] {
-            assert_eq!(start_after(Duration::from_secs(60 * minutes)), first, "{minutes} minutes");
+            assert_eq!(start_after(Duration::from_mins(minutes)), first, "{minutes} minutes");
         }
     }
 }

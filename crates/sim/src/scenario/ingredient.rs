@@ -1,7 +1,4 @@
 //! The optional parts of a scenario.
-//!
-//! Each ingredient has its own random stream, so adding one does not shift the random numbers from
-//! which the rest of the scenario is drawn.
 
 use std::fmt;
 use std::str::FromStr;
@@ -191,8 +188,8 @@ impl FromStr for Ingredient {
 }
 
 pub(crate) fn add_all(facts: &Simulation, scenario: &mut Scenario) {
-    // Each ingredient gets its own seed, indexed by its position in the enum. Adding a variant at
-    // the end therefore leaves the other ingredients' random numbers unchanged.
+    // Each ingredient has its own random stream, so that it shifts no other draws. The seeds are
+    // indexed by the position in the enum, so a new variant belongs at the end.
     let mut stream = random::stream(!scenario.seed);
     let seeds: Vec<_> = Ingredient::ALL.iter().map(|_| stream.next_u64()).collect();
 

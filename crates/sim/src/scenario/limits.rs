@@ -12,7 +12,7 @@ use crate::random::Distribution;
 use crate::scenario::fault::FaultKind;
 use crate::time::TICK;
 
-const TEN_MINUTES: Duration = Duration::from_secs(600);
+const TEN_MINUTES: Duration = Duration::from_mins(10);
 
 pub(crate) const SERVERS: RangeInclusive<usize> = 1..=1_000;
 pub(crate) const PROCESSES: RangeInclusive<u32> = 1..=1_000;

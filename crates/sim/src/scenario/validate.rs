@@ -66,19 +66,14 @@ impl Scenario {
         }
         self.weights.iter().try_for_each(|&weight| within("weights", weight, limits::WEIGHT))?;
 
-        self.remote.iter().try_for_each(|&id| within("remote", id, 0..=self.all_servers() - 1))?;
+        let last_id = self.all_servers() - 1;
+        self.remote.iter().try_for_each(|&id| within("remote", id, 0..=last_id))?;
         if (0..self.servers).all(|id| self.remote.contains(&id)) {
-            let given = format!("{:?}", self.remote);
-            return Err(ConfigError::new(
-                "remote",
-                given,
-                "at least one local server at the start",
-            ));
+            let expected = "at least one local server at the start";
+            return Err(ConfigError::new("remote", format!("{:?}", self.remote), expected));
         }
 
-        self.standby
-            .iter()
-            .try_for_each(|&id| within("standby", id, 0..=self.all_servers() - 1))?;
+        self.standby.iter().try_for_each(|&id| within("standby", id, 0..=last_id))?;
         if self.local_weight() == 0.0 {
             let expected = "at least one local primary server at the start";
             return Err(ConfigError::new("standby", format!("{:?}", self.standby), expected));
