@@ -16,7 +16,7 @@ const STEP: f64 = 0.04;
 
 /// The time that the spillover level takes to fall from 1 to 0, which brings the calls back to the
 /// local zone. It must be longer than an overload takes to show up as failures.
-const FADE_TIME: Duration = Duration::from_secs(60);
+const FADE_TIME: Duration = Duration::from_mins(1);
 
 /// The minimum number of calls over which the spillover level falls from 1 to 0. If only time
 /// counted, a service with little traffic would forget the failures between two calls.

@@ -112,8 +112,8 @@ async fn longest_stall(scene: Scene, callers: &[Caller], random: &mut Random) ->
 
     let mut longest = Duration::ZERO;
     for (from, to) in tasks.join_all().await.into_iter().flatten() {
-        for pair in log.borrow().windows(2) {
-            longest = longest.max(pair[1].min(to).saturating_duration_since(pair[0].max(from)));
+        for &[one, next] in log.borrow().array_windows() {
+            longest = longest.max(next.min(to).saturating_duration_since(one.max(from)));
         }
     }
     longest

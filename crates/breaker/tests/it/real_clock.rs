@@ -11,7 +11,7 @@ const THREADS: u64 = 4;
 
 /// Returns a breaker whose window is so long that no call drops out of it during a test.
 fn breaker() -> CircuitBreaker {
-    let options = CircuitBreaker::builder().window(Duration::from_secs(36_000));
+    let options = CircuitBreaker::builder().window(Duration::from_hours(10));
     options.clock(Clock::unpausable()).build().unwrap()
 }
 

@@ -89,7 +89,7 @@ impl Proxy {
     }
 
     async fn wait_until_ready(&mut self) {
-        let deadline = Instant::now() + Duration::from_secs(120);
+        let deadline = Instant::now() + Duration::from_mins(2);
         while TcpStream::connect(self.address).await.is_err() {
             if self.process.try_wait().unwrap().is_some() || deadline < Instant::now() {
                 let log = fs::read_to_string(self.directory.path().join("log")).unwrap();

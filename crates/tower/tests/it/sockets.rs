@@ -53,7 +53,7 @@ impl Service {
             .route("/download", get(download))
             .route("/echo", any(echo))
             .layer(BulkheadLayer::new(bulkhead.clone()))
-            .layer(TimeoutLayer::new(Duration::from_secs(60)))
+            .layer(TimeoutLayer::new(Duration::from_mins(1)))
             .layer(crate::support::limit_all(limiter.clone()))
             .layer(RequestBodyLimitLayer::new(1 << 20))
             .layer(CompressionLayer::new())

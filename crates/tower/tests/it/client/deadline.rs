@@ -33,7 +33,7 @@ async fn handler(
     Extension(deadline): Extension<Deadline>,
     State(next): State<Next>,
 ) -> impl IntoResponse {
-    let policy = retry(3).attempt_timeout(Duration::from_secs(60)).build().unwrap();
+    let policy = retry(3).attempt_timeout(Duration::from_mins(1)).build().unwrap();
     let client = PolicyLayer::new(policy).timeout_header(TIMEOUT).layer(hyper());
     let mut request = get(&next.url);
     request.extensions_mut().insert(deadline);

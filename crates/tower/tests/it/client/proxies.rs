@@ -129,7 +129,7 @@ async fn count_failures(caller: &Caller, first: usize) -> usize {
         caller.pay(id).await
     });
     let failures = calls.buffer_unordered(CALLERS).filter(|result| ready(result.is_err())).count();
-    timeout(Duration::from_secs(300), failures).await.expect("a call hangs")
+    timeout(Duration::from_mins(5), failures).await.expect("a call hangs")
 }
 
 /// Reloads HAProxy eight times while the payments arrive, which makes it replace its connections.

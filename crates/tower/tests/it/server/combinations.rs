@@ -82,7 +82,7 @@ impl Part {
     /// Wraps `inner` in this layer. The limits are small, so that a leaked permit is noticed.
     fn around(self, inner: Boxed) -> Boxed {
         let inner = Strict { inner, is_ready: false };
-        let minute = Duration::from_secs(60);
+        let minute = Duration::from_mins(1);
         match self {
             Self::RateLimit => {
                 // This limit delays most requests, but refuses none.

@@ -89,7 +89,7 @@ proptest! {
             });
             let mut starts: Vec<_> = join_all(starts).await.into_iter().flatten().collect();
             starts.sort_unstable();
-            assert!(starts.windows(2).all(|pair| pair[1] - pair[0] >= SECOND), "{starts:?}");
+            assert!(starts.array_windows().all(|&[one, next]| next - one >= SECOND), "{starts:?}");
         });
     }
 }

@@ -88,7 +88,7 @@ fn the_bulkhead_layer_allocates_only_to_store_the_permit_or_to_refuse_a_request(
 
 #[tokio::test]
 async fn the_timeout_layer_allocates_only_its_future_and_the_deadline_extension() {
-    let layer = TimeoutLayer::new(Duration::from_secs(60));
+    let layer = TimeoutLayer::new(Duration::from_mins(1));
     let deadline = measure(|| {
         Request::new(()).extensions_mut().insert(Deadline::within(Duration::MAX));
     });

@@ -98,7 +98,7 @@ impl Server {
             });
         }
 
-        let finished = tokio::time::timeout(Duration::from_secs(600), callers.join_all()).await;
+        let finished = tokio::time::timeout(Duration::from_mins(10), callers.join_all()).await;
         finished.expect("too few requests reach the server");
         self.repeats.load(Relaxed)
     }
