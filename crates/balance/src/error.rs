@@ -26,8 +26,8 @@ pub struct NoBackend {
 }
 
 impl NoBackend {
-    /// Returns the time until an ejected backend is due for its next probe, or `None` if no backend
-    /// is waiting for a probe.
+    /// Returns the time until the next probe of an ejected backend, or `None` if none waits for
+    /// one.
     pub fn retry_after(&self) -> Option<Duration> {
         self.retry_after
     }

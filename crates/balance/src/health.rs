@@ -46,8 +46,7 @@ impl HealthOptions {
         Self { unhealthy_after: checks, ..self }
     }
 
-    /// Sets how many checks in a row an unhealthy backend must pass to become healthy again. The
-    /// default is 2.
+    /// Sets how many checks in a row a backend must pass to become healthy again. The default is 2.
     pub fn healthy_after(self, checks: u32) -> Self {
         Self { healthy_after: checks, ..self }
     }

@@ -1,7 +1,6 @@
 //! Ready-made observers that turn [`BreakerEvent`](crate::BreakerEvent)s into logs and metrics.
 //!
-//! Pass them to a builder's `observer` method, with a name for the logs or labels, such as
-//! `"payments"`.
+//! Pass them to a builder's `observer` method, with a name for the logs or labels.
 //!
 //! | For a policy, a breaker, or a bulkhead | For a [registry](crate::PolicyRegistryBuilder::observer) | Needs | Records |
 //! |---|---|---|---|

@@ -1,5 +1,4 @@
-//! Middleware that protects a service from its clients. It refuses a request with a response, never
-//! with an error.
+//! Middleware that protects a service from its clients. It refuses with responses, never errors.
 
 pub(crate) mod bulkhead;
 pub(crate) mod client_ip;

@@ -20,8 +20,7 @@ pub enum OpenReason {
         /// The usual time between two successes, or `None` if no call has ever succeeded.
         usual_gap: Option<Duration>,
     },
-    /// The [`consecutive_failures`](crate::CircuitBreakerBuilder::consecutive_failures) threshold
-    /// was reached.
+    /// [`consecutive_failures`](crate::CircuitBreakerBuilder::consecutive_failures) was reached.
     #[non_exhaustive]
     ConsecutiveFailures {
         /// The number of consecutive failures.

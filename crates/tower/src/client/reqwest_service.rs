@@ -15,8 +15,7 @@ use crate::response_future::ResponseFuture;
 /// A reqwest client wrapped as a tower service, for use with `Balanced` or other tower middleware.
 /// It needs the `reqwest` feature.
 ///
-/// If you only need a policy, the [`reqwest-middleware` feature](crate::PolicyLayer#reqwest) takes
-/// less code.
+/// For a policy alone, the [`reqwest-middleware` feature](crate::PolicyLayer#reqwest) is simpler.
 ///
 /// ```no_run
 /// # mod voussoir { pub use voussoir_breaker as breaker; pub use voussoir_tower as tower; }
@@ -101,8 +100,7 @@ pub(super) fn timeout_of(request: &dyn Any) -> Option<Duration> {
     reqwest::Request::try_from(reader).ok()?.timeout().copied()
 }
 
-/// Converts a response, and keeps its URL in an extension, where `reqwest::Response::from` finds it
-/// again.
+/// Converts a response, and keeps its URL in an extension for `reqwest::Response::from`.
 pub(super) fn into_http(response: reqwest::Response) -> Response<reqwest::Body> {
     let mut with_url = Response::builder().url(response.url().clone());
     let url = with_url.extensions_mut().map_or_default(mem::take);

@@ -45,8 +45,7 @@ pub struct NoEffect;
 #[derive(Clone, Copy)]
 pub(crate) struct KeyGranted;
 
-/// Marks the response to a request that a layer has rejected with [`NoEffect`], if it has
-/// [`KeyGranted`].
+/// Adds [`NoEffect`] to a layer's rejection of a request that has [`KeyGranted`].
 pub(crate) fn rejected<A, B>(request: &Request<A>, mut response: Response<B>) -> Response<B> {
     if request.extensions().get::<KeyGranted>().is_some() {
         response.extensions_mut().insert(NoEffect);

@@ -53,8 +53,7 @@ fn rsplit_outside_quotes(text: &[u8], separator: u8) -> impl Iterator<Item = &[u
     })
 }
 
-/// Returns whether the character after `before` is escaped: an odd number of backslashes precedes
-/// it.
+/// Returns whether `before` ends with an odd number of backslashes, which escape the next byte.
 fn is_escaped(before: &[u8]) -> bool {
     before.iter().rev().take_while(|byte| **byte == b'\\').count() % 2 == 1
 }

@@ -1,5 +1,4 @@
-//! The future of the rate limit layer, which is boxed only if the request waits or is refused, or
-//! in shadow mode.
+//! The layer's future, which is boxed only if the request waits or is refused, or in shadow mode.
 
 use std::fmt;
 use std::pin::Pin;
