@@ -42,6 +42,14 @@ impl Default for WhenDown {
     }
 }
 
+impl WhenDown {
+    /// Returns how many tokens the local fallback limiter counts for `n` that Redis has not seen.
+    /// Multiplying by the number of processes limits each process to its share of the limit.
+    pub(super) fn weigh(self, n: u32) -> u32 {
+        if let Self::Local { nodes } = self { n.saturating_mul(nodes) } else { n }
+    }
+}
+
 impl SharedLimiter {
     /// Returns how many more tokens the key has in the local fallback limiter than Redis reported
     /// in `decision`, or `None` if the fallback does not count. The caller takes these tokens.
@@ -101,10 +109,9 @@ impl Target<'_> {
         }
     }
 
-    /// Returns what a request of cost `n` costs in the local fallback limiter. Multiplying by the
-    /// number of processes limits each process to its share of the limit.
+    /// Returns what a request of cost `n` costs in the local fallback limiter.
     pub(super) fn local_cost(&self, n: u32) -> u32 {
-        let WhenDown::Local { nodes } = self.config.when_down else { return 0 };
-        n.saturating_mul(nodes).min(self.stored().capacity())
+        let WhenDown::Local { .. } = self.config.when_down else { return 0 };
+        self.config.when_down.weigh(n).min(self.stored().capacity())
     }
 }
