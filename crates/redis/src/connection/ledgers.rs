@@ -15,6 +15,7 @@ use super::Redis;
 use super::call::Request;
 use super::cluster::{SLOTS, slot, tag_for_slot};
 use super::script::Script;
+use crate::error::RedisError;
 
 /// With this interval, one process goes through all slots in two days.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(10);
@@ -109,12 +110,36 @@ impl Redis {
             let request = Request::script(script, &[ledger], arguments);
             match self.topology().call(request, self.timeouts()).await {
                 Ok(Value::SimpleString(status)) if status == "MORE" => {}
-                Err(error) if error.code().is_some() && !error.is_transient() => {
+                Err(error) if is_refusal(&error) => {
                     return self.shared.health.count_refused_sweep();
                 }
-                // An outage harms no caller here, and the next round makes up for it.
+                // The next round makes up for an outage or a moving slot.
                 _ => return,
             }
+        }
+    }
+}
+
+fn is_refusal(error: &RedisError) -> bool {
+    // If an ended month has moved before its ledger, the script's error has no code of its own.
+    let is_moving = error.is_slot_moving() || error.to_string().contains("non local key");
+    error.code().is_some() && !error.is_transient() && !is_moving
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_moving_slot_does_not_refuse_a_sweep() {
+        for (reply, expected) in [
+            ("ASK 7 127.0.0.1:6380", false),
+            ("ERR Script attempted to access a non local key in a cluster node", false),
+            ("ERR The user executing the script can't run this command or subcommand", true),
+        ] {
+            let value = redis::parse_redis_value(format!("-{reply}\r\n").as_bytes()).unwrap();
+            let error = RedisError::Failed(value.extract_error().unwrap_err().into());
+            assert_eq!(is_refusal(&error), expected, "{reply}");
         }
     }
 }
