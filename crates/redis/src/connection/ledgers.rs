@@ -12,7 +12,6 @@ use tokio::time::Instant;
 use voussoir_core::internal::random_id;
 
 use super::Redis;
-use super::call::Request;
 use super::cluster::{SLOTS, slot, tag_for_slot};
 use super::script::Script;
 use crate::error::RedisError;
@@ -92,6 +91,9 @@ impl Redis {
         script: &'static Script,
         arguments: impl FnOnce() -> A,
     ) {
+        if !self.checks_eviction {
+            return;
+        }
         let Some(slots) = self.shared.sweeps.take_due_slots(kind) else { return };
         let Ok(runtime) = Handle::try_current() else { return };
 
@@ -107,11 +109,10 @@ impl Redis {
     /// Repeats `script` for as long as it replies `MORE`.
     async fn sweep(&self, script: &'static Script, ledger: &str, arguments: &[Vec<u8>]) {
         loop {
-            let request = Request::script(script, &[ledger], arguments);
-            match self.topology().call(request, self.timeouts()).await {
+            match self.attempt(script, &[ledger], arguments, |_| ()).await {
                 Ok(Value::SimpleString(status)) if status == "MORE" => {}
                 Err(error) if is_refusal(&error) => {
-                    return self.shared.health.count_refused_sweep();
+                    return self.shared.health.refused_sweeps.add(1);
                 }
                 // The next round makes up for an outage or a moving slot.
                 _ => return,

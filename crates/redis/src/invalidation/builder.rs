@@ -100,33 +100,27 @@ impl CacheInvalidatorBuilder {
             return Err(ConfigError::new("max_staleness", format!("{time:?}"), expected));
         }
 
-        Ok(CacheInvalidator::with_options(redis, self, cache))
+        Ok(self.spawn(redis, cache))
     }
-}
 
-impl<K, V> CacheInvalidator<K, V>
-where
-    K: Hash + Eq + DeserializeOwned + Send + Sync + 'static,
-    V: Send + Sync + 'static,
-{
-    pub(super) fn with_options(
-        redis: &Redis,
-        options: CacheInvalidatorBuilder,
-        cache: &Cache<K, V>,
-    ) -> Self {
+    pub(super) fn spawn<K, V>(self, redis: &Redis, cache: &Cache<K, V>) -> CacheInvalidator<K, V>
+    where
+        K: Hash + Eq + DeserializeOwned + Send + Sync + 'static,
+        V: Send + Sync + 'static,
+    {
         let shared = Arc::new(Shared {
-            name: options.name.clone(),
+            name: self.name.clone(),
             outbox: Mutex::default(),
             wake: Notify::new(),
             progress: watch::Sender::new(Progress::new()),
-            counters: Counters::new(&options.name),
+            counters: Counters::new(&self.name),
         });
 
-        let log = Log::new(redis, &options.name);
-        let task = Task { cache: cache.downgrade(), shared: Arc::clone(&shared), options };
+        let log = Log::new(redis, &self.name);
+        let task = Task { cache: cache.downgrade(), shared: Arc::clone(&shared), options: self };
         tokio::spawn(task.run(log));
 
-        Self { cache: cache.clone(), shared }
+        CacheInvalidator { cache: cache.clone(), shared }
     }
 }
 

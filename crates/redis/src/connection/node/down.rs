@@ -18,7 +18,7 @@ pub(super) struct Down {
 
 impl Down {
     pub(super) fn applies_to(&self, call: &Call) -> bool {
-        call.timeouts.silence <= self.missed_timeout && !call.request.is_urgent()
+        call.timeouts.silence <= self.missed_timeout && !call.request.is_urgent
     }
 
     /// Counts one reply. Returns `None` if the server has now caught up, and is no longer down.
