@@ -16,7 +16,7 @@ use crate::server::Server;
 /// Midnight UTC on February 2, 2024.
 const FEBRUARY_2: Nanos = Nanos::from_secs(1_706_832_000);
 const DAY: Duration = Duration::from_hours(24);
-const PATIENCE: Duration = Duration::from_secs(60);
+const PATIENCE: Duration = Duration::from_mins(1);
 
 /// A call that is running in both limiters.
 struct Call {

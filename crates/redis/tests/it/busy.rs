@@ -46,7 +46,7 @@ async fn shared_limits_locks_and_worker_ids_keep_working_while_the_runtime_is_bu
 async fn the_limiter_notices_a_backlog_of_checks_even_while_the_runtime_stalls() {
     let Some(server) = Server::start(&[]) else { return };
     let redis = crate::try_connect(&server.url()).await.unwrap();
-    let redis = redis.with_queue_timeout(Duration::from_secs(60));
+    let redis = redis.with_queue_timeout(Duration::from_mins(1));
     let limiter = options("10/day").when_down(WhenDown::Allow).build(&redis).unwrap();
     tokio::spawn(async {
         loop {

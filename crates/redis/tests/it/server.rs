@@ -137,7 +137,7 @@ pub(crate) fn free_port() -> u16 {
 pub(crate) fn wait_until(state: &str, is_reached: impl Fn() -> bool) {
     let start = Instant::now();
     while !is_reached() {
-        assert!(start.elapsed() < Duration::from_secs(60), "waited in vain until {state}");
+        assert!(start.elapsed() < Duration::from_mins(1), "waited in vain until {state}");
         std::thread::sleep(Duration::from_millis(10));
     }
 }

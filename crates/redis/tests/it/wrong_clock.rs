@@ -68,9 +68,7 @@ async fn deleting_the_redis_key_frees_worker_ids_that_a_wrong_clock_left_taken()
     host.run_from_page("HDEL");
     stuck.release().await.unwrap();
     let refused = host.start_process(0).await;
-    assert!(
-        matches!(refused, Err(WorkerError::NoneFree { retry_after }) if retry_after > HOUR / 2)
-    );
+    assert_matches!(refused, Err(WorkerError::NoneFree { retry_after }) if retry_after > HOUR / 2);
 
     host.run_from_page("DEL");
     host.restart_process(0).await;

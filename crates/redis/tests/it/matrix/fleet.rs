@@ -23,7 +23,7 @@ async fn processes_that_start_during_a_redis_stall_lease_one_worker_id_each() {
     let fleet = connect_fleet(&server.url(), PROCESSES).await;
 
     server.signal("-STOP");
-    let starts = fleet.iter().map(|redis| snowflake::start(redis, 10, Duration::from_secs(600)));
+    let starts = fleet.iter().map(|redis| snowflake::start(redis, 10, Duration::from_mins(10)));
     let stall = async {
         sleep(Duration::from_millis(1_500)).await;
         server.signal("-CONT");
@@ -51,7 +51,7 @@ async fn a_leaky_bucket_queue_needs_only_one_redis_call_per_token() {
     assert_eq!(with_queue.await, PROCESSES);
 
     let without_queue = calls_to_serve(&server, &fleet, "100/s", async |quota| {
-        quota.until_ready_within("polled", 1, Duration::from_secs(60)).await.unwrap();
+        quota.until_ready_within("polled", 1, Duration::from_mins(1)).await.unwrap();
     });
     assert!(without_queue.await > 10 * PROCESSES);
 }

@@ -17,7 +17,7 @@ use crate::server::Server;
 use crate::{options, patient, try_connect};
 
 /// Twice the time after which errors must have led to a new connection.
-const DEADLINE: Duration = Duration::from_secs(60);
+const DEADLINE: Duration = Duration::from_mins(1);
 
 /// What the old server answers. The last three stand for errors that the crate does not know.
 const ANSWERS: [&str; 8] = [

@@ -125,7 +125,7 @@ fn serve(url: &str) {
     let cache = cache.build().unwrap();
 
     let invalidator = CacheInvalidator::start(&Redis::connect_lazy(url).unwrap(), "test", &cache);
-    runtime.block_on(invalidator.flush(Duration::from_secs(60))).unwrap();
+    runtime.block_on(invalidator.flush(Duration::from_mins(1))).unwrap();
     for key in 0..KEYS {
         cache.insert(key, ());
     }
