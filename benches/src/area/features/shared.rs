@@ -25,6 +25,7 @@ use voussoir::idgen::{Snowflake, SnowflakeId};
 use voussoir::ratelimit::{CalendarMonth, Key, TokenBucket};
 use voussoir::redis::{
     CacheInvalidator, LeasedSnowflake, Redis, SharedIdempotencyTable, SharedLimiter, SharedLock,
+    SharedReservation,
 };
 use voussoir::tower::RateLimitLayer;
 use voussoir_core::{Claim, ClaimRequest, IdempotencyStore as _};
@@ -78,6 +79,7 @@ pub(super) fn cases(inputs: &Inputs) -> Vec<Case> {
     for size in [12, 120] {
         for (task, unit, peer, measure) in [
             ("budget", "running reservations", "our idle key", beside_holds as MeasureAtSize),
+            ("raise_used", "running reservations", "our idle key", raise_beside_holds),
             ("budget", "months in a ledger", "without a ledger", beside_months),
             ("lock", "entries in each ledger", "without a ledger", beside_locks),
             ("idempotency key", "keys in a ledger", "without a ledger", beside_keys),
@@ -253,16 +255,40 @@ fn beside_holds(load: Load<'_>, size: usize) -> [f64; 2] {
         let idle = new_key();
         let ours = budgets(&redis, "holds");
         let plain = ours.clone();
-
-        let mut running = Vec::new();
-        for _ in 0..size {
-            let reservation = ours.reserve(&Key::new(busy.as_str()).with_limit(BUDGET), 1).await;
-            running.push(reservation.expect("the budget is large"));
-        }
+        let running = start_calls(&ours, &busy, size).await;
 
         let ours = async move |_: String| running.len() == size && spend(&ours, &busy).await;
         (ours, async move |_: String| spend(&plain, &idle).await)
     })
+}
+
+/// Like [`beside_holds`], for a raise whose bill is already counted.
+fn raise_beside_holds(load: Load<'_>, size: usize) -> [f64; 2] {
+    async fn raise(budgets: &SharedLimiter, customer: &str) -> bool {
+        let key = Key::new(customer).with_limit(BUDGET);
+        budgets.raise_used(&key, 1, SystemTime::now()).await.is_ok()
+    }
+
+    load.run(async move |redis: Redis, _: MultiplexedConnection| {
+        let busy = new_key();
+        let idle = new_key();
+        let ours = budgets(&redis, "raises");
+        let plain = ours.clone();
+        let running = start_calls(&ours, &busy, size).await;
+
+        let ours = async move |_: String| running.len() == size && raise(&ours, &busy).await;
+        (ours, async move |_: String| raise(&plain, &idle).await)
+    })
+}
+
+/// Reserves a part of the customer's [`BUDGET`] for each of `n` calls.
+async fn start_calls(budgets: &SharedLimiter, customer: &str, n: usize) -> Vec<SharedReservation> {
+    let key = Key::new(customer).with_limit(BUDGET);
+    let mut running = Vec::new();
+    for _ in 0..n {
+        running.push(budgets.reserve(&key, 1).await.expect("the budget is large"));
+    }
+    running
 }
 
 /// Measures a reservation whose ledger has `size` other months, as with 8,192 customers for each of
