@@ -1,5 +1,4 @@
-//! A short-lived cache of the requests that Redis has just denied, so that a flood of requests does
-//! not reach it.
+//! A short-lived cache of denials, so that a flood of requests does not reach Redis.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -18,8 +17,7 @@ use crate::stored_plan::StoredPlan;
 /// Redis restarts. Discarding also bounds memory use.
 pub(crate) const LIFETIME: Duration = Duration::from_secs(1);
 
-/// The denials of a limiter, in shards, so that threads with different keys rarely wait for each
-/// other.
+/// A limiter's denials, in shards, so that threads with different keys rarely wait for each other.
 #[derive(Default)]
 pub(crate) struct ShardedDenials(Box<[CachePadded<Mutex<Denials>>; 32]>);
 
@@ -33,8 +31,8 @@ impl ShardedDenials {
 pub(crate) struct Denials {
     by_key: HashMap<Digest, Denial>,
     cleared_at: Nanos,
-    /// Incremented whenever a denial is invalidated, for example by a refund. If this changes
-    /// during a call to Redis, the reply may be out of date, and is not cached.
+    /// Counts the removals. If one happens during a call, its reply may be outdated, and is not
+    /// cached.
     pub(crate) epoch: u64,
 }
 
@@ -82,9 +80,8 @@ impl Denials {
             return None;
         }
 
-        // Redis decided at some moment between `asked` and `answered`. Expire the denial counting
-        // from `asked`, so that it never lasts too long. Report the wait counting from `answered`,
-        // so that the client never retries too early.
+        // Count the expiry from `asked`, so that the denial never lasts too long, and the wait from
+        // `answered`, so that the client never retries too early.
         let is_denied = now < denial.asked.saturating_add(denial.denied.retry_after()?);
         is_denied.then(|| decision.after(now.saturating_duration_since(denial.answered)))
     }

@@ -83,8 +83,7 @@ impl Sweeps {
 }
 
 impl Redis {
-    /// Runs `script` in the background for each ledger that is due, with that ledger as its only
-    /// key.
+    /// Runs `script` in the background for each ledger that is due, with that ledger as its key.
     pub(crate) fn sweep_if_due<A: ToRedisArgs>(
         &self,
         kind: LedgerKind,

@@ -1,5 +1,5 @@
-//! This node's removals that Redis has not confirmed yet. Their memory is bounded: if too many keys
-//! are waiting, they are replaced by a single instruction to clear the whole cache.
+//! This node's removals that Redis has not confirmed yet. If too many keys are waiting, one
+//! instruction to clear the whole cache replaces them.
 
 use std::collections::{HashSet, VecDeque};
 use std::sync::Arc;
@@ -12,8 +12,7 @@ const MAX_BYTES: usize = 256 * 1024;
 /// TCP connection, so the short timeout for rate limit checks is enough.
 const BATCH_BYTES: usize = 8 * 1024;
 
-/// How [`Removal::All`] is written in a batch. This is not valid JSON, so it cannot be mistaken for
-/// a key.
+/// How [`Removal::All`] is written in a batch. It is not JSON, so it cannot be mistaken for a key.
 pub(super) const ALL: &str = "*";
 
 #[derive(Clone, PartialEq, Eq, Hash)]
@@ -117,8 +116,7 @@ impl Outbox {
         self.sending = Batch::default();
     }
 
-    /// Returns the sequence number of the newest removal. Once Redis has confirmed a batch with at
-    /// least this `ticket`, all removals so far have been delivered.
+    /// Returns the sequence number of the newest removal, for which `flush` waits.
     pub(super) fn ticket(&self) -> u64 {
         self.last_ticket
     }

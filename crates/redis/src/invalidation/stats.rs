@@ -13,15 +13,15 @@ const PENDING: &str = "cache_invalidation_pending";
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]
 #[non_exhaustive]
 pub struct InvalidatorStats {
-    /// The time since this node last read to the end of the log, or since it started if it has not
-    /// done so yet. The node has applied every removal that reached Redis before that moment. While
-    /// Redis is healthy, this is at most about one poll interval.
+    /// The time since this node last read to the end of the log, or else since it started. It has
+    /// applied every removal that reached Redis before then. While Redis is healthy, this is at
+    /// most about one poll interval.
     #[cfg_attr(feature = "serde", serde(with = "voussoir_core::duration"))]
     pub staleness: Duration,
     /// The number of this node's removals that Redis has not confirmed yet.
     pub pending: u64,
-    /// The number of this node's removals that Redis has confirmed. Removals of the same key count
-    /// as one if they were waiting to be sent at the same time.
+    /// The number of this node's removals that Redis has confirmed. Those of one key count as one
+    /// if they were waiting together.
     pub sent: u64,
     /// The number of removals from other nodes that this node has applied.
     pub received: u64,

@@ -8,8 +8,8 @@ use voussoir_ratelimit::{Decision, Limit};
 use super::{SharedLimiter, Target};
 use crate::error::RedisError;
 
-/// What a [`SharedLimiter`] does while Redis is down or slow: fail open, fail closed, or fall back
-/// to counting locally.
+/// What a [`SharedLimiter`] does while Redis is down or slow: fail open or closed, or count
+/// locally.
 ///
 /// The fallback does not apply to a [flood for one key](crate::Redis#overload).
 /// [`Redis::stats`](crate::Redis::stats) counts its decisions, and [`Decision::is_fallback`] marks
@@ -27,8 +27,8 @@ pub enum WhenDown {
     /// appears to have no tokens left, so [`Decision::is_unavailable`] marks these decisions, and
     /// `RateLimitLayer` answers with status 503.
     Deny,
-    /// Limits requests by counting them in this process's memory. Each key starts with the number
-    /// of tokens that this process last saw it have in Redis. This is the default, with one node.
+    /// Counts requests in this process's memory, starting from the count that it last saw in Redis.
+    /// This is the default, with one node.
     Local {
         /// The number of processes, each of which allows an equal share of the limit, but at least
         /// a burst of one request.

@@ -11,8 +11,7 @@ pub(super) struct Down {
     /// silent by the next attempt. Calls with a longer timeout do not fail fast, because a server
     /// that is too slow for rate limit checks may still be fast enough for locks.
     pub(super) missed_timeout: Duration,
-    /// How many more replies the server must send to catch up. This starts as the number of calls
-    /// that were in flight when the timeout was last missed.
+    /// How many of the calls that were in flight at the last missed timeout still lack a reply.
     pub(super) owed_replies: usize,
 }
 
