@@ -8,6 +8,7 @@
 //! auto-completion", 2020).
 
 use std::cmp::Reverse;
+use std::collections::HashMap;
 
 use crate::error::BuildError;
 use crate::fold::Fold;
@@ -36,30 +37,29 @@ pub(crate) fn write<'k>(
     let mut ranking: Vec<u32> = (0..count).collect();
     ranking.sort_by_key(|&rank| (Reverse(codes.get(rank)), rank));
 
-    let mut symbols: Vec<(String, u32)> = Vec::new();
-    let mut pairs: Vec<(&[u8], u32)> = Vec::new();
-    for (position, &rank) in ranking.iter().enumerate() {
+    let keys = ranking.iter().zip(0..).map(|(&rank, position)| {
         let (key, _) = stored::split(fold, string(rank));
-        let key = std::str::from_utf8(key).unwrap_or_default();
-        pairs.extend(words(key).map(|word| (word.as_bytes(), position as u32)));
-        if vocabulary == Vocabulary::WordsAndSymbols {
-            symbols.extend(symbol_terms(key).map(|term| (term, position as u32)));
+        (str::from_utf8(key).unwrap_or_default(), position)
+    });
+    let mut symbols = Vec::new();
+    if vocabulary == Vocabulary::WordsAndSymbols {
+        for (key, position) in keys.clone() {
+            symbols.extend(symbol_terms(key).map(|term| (term, position)));
         }
     }
-    pairs.extend(symbols.iter().map(|(term, position)| (term.as_bytes(), *position)));
-    pairs.sort_unstable();
+    let symbols = symbols.iter().map(|(term, position)| (term.as_str(), *position));
+    let plain = keys.flat_map(|(key, position)| words(key).map(move |word| (word, position)));
+    let (distinct, mut pairs) = rank_words(plain.chain(symbols));
+    sections.word_count = pairs.len();
     pairs.dedup();
 
-    let mut dictionary = Vec::new();
     let mut postings = Vec::new();
-    let mut of_string: Vec<(u32, u32)> = Vec::with_capacity(pairs.len());
-    for (id, list) in pairs.chunk_by(|a, b| a.0 == b.0).enumerate() {
-        let (word, best) = list[0];
-        dictionary.push((word, u32::MAX - best, postings.len() as u64));
+    let mut dictionary = Vec::with_capacity(distinct.len());
+    for (word, list) in distinct.into_iter().zip(pairs.chunk_by(|a, b| a.0 == b.0)) {
+        let (_, best) = list[0];
+        dictionary.push((word.as_bytes(), u32::MAX - best, postings.len() as u64));
         put_list(&mut postings, list.iter().map(|&(_, position)| position));
-        of_string.extend(list.iter().map(|&(_, position)| (position, id as u32)));
     }
-    drop(pairs);
     let word = |id: u32| dictionary[id as usize];
     let words = write::index(
         dictionary.len() as u32,
@@ -68,16 +68,16 @@ pub(crate) fn write<'k>(
         |id| word(id).2,
     )?;
 
-    of_string.sort_unstable();
+    pairs.sort_unstable_by_key(|&(word, position)| u64::from(position) << 32 | u64::from(word));
     let mut offsets = Vec::with_capacity(4 * count as usize);
     let mut forward = Vec::new();
-    let mut rest = &of_string[..];
+    let mut rest = &pairs[..];
     for position in 0..count {
         let offset = u32::try_from(forward.len()).map_err(|_| BuildError::TooLarge)?;
         offsets.extend(offset.to_le_bytes());
         let (own, others) =
-            rest.split_at(rest.iter().take_while(|pair| pair.0 == position).count());
-        put_list(&mut forward, own.iter().map(|&(_, id)| id));
+            rest.split_at(rest.iter().take_while(|pair| pair.1 == position).count());
+        put_list(&mut forward, own.iter().map(|&(word, _)| word));
         rest = others;
     }
 
@@ -88,6 +88,32 @@ pub(crate) fn write<'k>(
     sections.set(Section::ForwardOffsets, offsets);
     sections.set(Section::Forward, forward);
     Ok(())
+}
+
+/// Returns the distinct words in byte order, and the sorted `occurrences` with each word replaced
+/// by its rank. Sorting them by their text would miss the CPU's cache in most comparisons.
+fn rank_words<'w>(
+    occurrences: impl Iterator<Item = (&'w str, u32)>,
+) -> (Vec<&'w str>, Vec<(u32, u32)>) {
+    let mut numbers = HashMap::new();
+    let mut pairs = Vec::new();
+    for (word, position) in occurrences {
+        let next = numbers.len() as u32;
+        pairs.push((*numbers.entry(word).or_insert(next), position));
+    }
+
+    let mut words: Vec<_> = numbers.into_iter().collect();
+    words.sort_unstable();
+    let mut ranks = vec![0; words.len()];
+    for (&(_, number), rank) in words.iter().zip(0..) {
+        ranks[number as usize] = rank;
+    }
+
+    for (word, _) in &mut pairs {
+        *word = ranks[*word as usize];
+    }
+    pairs.sort_unstable_by_key(|&(word, position)| u64::from(word) << 32 | u64::from(position));
+    (words.into_iter().map(|(word, _)| word).collect(), pairs)
 }
 
 /// Writes the length of a list and the differences between its increasing numbers.
