@@ -3,9 +3,9 @@ use folder::Folder;
 /// The differences between strings that an index ignores, such as case, accents, and character
 /// width.
 ///
-/// *Folding* turns a string into a normalized *key*, using case folding and Unicode normalization.
-/// An index folds both its strings and your queries, and matches and sorts by the keys. Hits can
-/// still be displayed as they were added. For text that users type, use [`Fold::ALL`].
+/// *Folding* turns a string into a normalized *key*. An index matches and sorts by the keys of its
+/// strings and your queries, but displays hits as they were added. For text that users type, use
+/// [`Fold::ALL`].
 ///
 /// ```
 /// # mod voussoir { pub use voussoir_trie as trie; }

@@ -5,8 +5,7 @@ use std::fmt::Debug;
 /// The type of the weights by which an index ranks its strings: either `u64` for plain counts, or
 /// [`DecayedWeight`](crate::DecayedWeight) for scores that fade over time.
 ///
-/// The compiler infers the type from the weights that you add. This trait is sealed, so you cannot
-/// implement it.
+/// The compiler infers the type from the weights that you add. This trait is sealed.
 #[diagnostic::on_unimplemented(note = "a weight is a `u64` or a `DecayedWeight`")]
 pub trait Weight: Arithmetic + Copy + Ord + Debug + Send + Sync + 'static {}
 

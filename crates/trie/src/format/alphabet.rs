@@ -16,9 +16,7 @@ use crate::words::{begins_word, continues_word};
 
 pub(crate) fn of(text: &str) -> String {
     let mut characters = BTreeSet::new();
-    for c in text.chars().filter(|c| !c.is_ascii()) {
-        characters.insert(c);
-    }
+    characters.extend(text.chars().filter(|c| !c.is_ascii()));
     characters.into_iter().collect()
 }
 

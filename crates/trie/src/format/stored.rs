@@ -66,7 +66,7 @@ fn join(key: &str, text: &str, to: &mut Vec<u8>) {
 }
 
 pub(crate) fn cut(text: &str, len: usize) -> &str {
-    (0..=len.min(text.len())).rev().find_map(|end| text.get(..end)).unwrap_or_default()
+    &text[..text.floor_char_boundary(len)]
 }
 
 fn check_len(text: &str) -> Result<(), BuildError> {

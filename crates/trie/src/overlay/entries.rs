@@ -1,7 +1,7 @@
-use super::entry::Entry;
 use super::leaf::Leaf;
 use super::node::Node;
 
+/// The leaf of each entry and its position there, in the order of the keys.
 #[derive(Clone, Debug)]
 pub(crate) struct Entries<'a> {
     /// Nodes to visit, the next one last.
@@ -13,9 +13,12 @@ impl<'a> Entries<'a> {
     pub(crate) fn of(root: &'a Node) -> Self {
         Self { nodes: Vec::from([root]), leaf: None }
     }
+}
 
-    /// Returns the leaf of the next entry, and its position there.
-    pub(crate) fn next_place(&mut self) -> Option<(&'a Leaf, usize)> {
+impl<'a> Iterator for Entries<'a> {
+    type Item = (&'a Leaf, usize);
+
+    fn next(&mut self) -> Option<Self::Item> {
         loop {
             if let Some((leaf, at)) = self.leaf.filter(|&(leaf, at)| at < leaf.len()) {
                 self.leaf = Some((leaf, at + 1));
@@ -29,14 +32,5 @@ impl<'a> Entries<'a> {
                 }
             }
         }
-    }
-}
-
-impl<'a> Iterator for Entries<'a> {
-    type Item = (&'a [u8], &'a Entry);
-
-    fn next(&mut self) -> Option<Self::Item> {
-        let (leaf, at) = self.next_place()?;
-        Some((leaf.key(at), leaf.entry(at)))
     }
 }

@@ -4,7 +4,7 @@ pub(crate) struct Entry {
     pub(crate) payload: u64,
     /// The string's rank in the underlying index, or [`Entry::NO_BASE`] if it is not in the index.
     base: u32,
-    is_live: bool,
+    pub(crate) is_live: bool,
 }
 
 impl Entry {
@@ -16,10 +16,6 @@ impl Entry {
 
     pub(crate) fn deleted(base: Option<u32>) -> Self {
         Self { is_live: false, ..Self::new(0, 0, base) }
-    }
-
-    pub(crate) fn is_live(&self) -> bool {
-        self.is_live
     }
 
     pub(crate) fn live_weight(&self) -> Option<u64> {

@@ -5,8 +5,7 @@ use smallvec::SmallVec;
 /// so a wider node would cost more than an extra level does.
 pub(crate) const FAN: usize = 8;
 
-/// The separator key between two adjacent children. It is greater than all keys of the left child,
-/// and at most the first key of the right child.
+/// A separator: greater than all keys of the child before it, and at most the next child's first.
 pub(crate) type Border = SmallVec<u8, 64>;
 
 /// An inner node of the B-tree. It stores the entry count and best weight of each child `N`, so
@@ -14,8 +13,7 @@ pub(crate) type Border = SmallVec<u8, 64>;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Inner<N> {
     children: SmallVec<Child<N>, FAN>,
-    /// The borders (separator keys) between adjacent children, concatenated. Each is as short as
-    /// possible.
+    /// The borders between adjacent children, concatenated. Each is as short as possible.
     bytes: Border,
 }
 
@@ -27,8 +25,7 @@ pub(crate) struct Child<N> {
     /// Where the separator key before this child ends in the parent's `bytes`. A `u16` is enough,
     /// because a node's seven separators have at most 57,351 bytes.
     end: u16,
-    /// Whether the child has any entries that are not deleted. If so, `best` is their greatest
-    /// weight.
+    /// Whether the child has live entries. If so, `best` is their greatest weight.
     is_live: bool,
     best: u64,
 }

@@ -15,6 +15,7 @@ const WORDS: usize = 7;
 
 const RANKS: u32 = 64 * WORDS as u32;
 
+#[derive(Default)]
 #[repr(align(64))]
 struct Page {
     bits: [AtomicU64; WORDS],
@@ -27,9 +28,7 @@ pub(crate) struct Shadow {
 
 impl Shadow {
     pub(crate) fn new(strings: u32) -> Self {
-        let page =
-            || Page { bits: std::array::from_fn(|_| AtomicU64::new(0)), last: AtomicU64::new(0) };
-        Self { pages: (0..strings.div_ceil(RANKS)).map(|_| page()).collect() }
+        Self { pages: (0..strings.div_ceil(RANKS)).map(|_| Page::default()).collect() }
     }
 
     /// Hides a rank from readers of this epoch and later ones.

@@ -59,9 +59,7 @@ impl SearchName {
     ///
     /// Names that begin with the query still come first. Among [equally
     /// close](super::SearchBox::suggest) matches, one that needs a keyword ranks as if its row had
-    /// a quarter of its weight.
-    ///
-    /// The name is stored a second time with its keywords, which takes memory and time to build.
+    /// a quarter of its weight. Keywords cost memory and build time, as the name is stored twice.
     pub fn with_keywords(name: impl AsRef<str>, keywords: impl AsRef<str>) -> Self {
         Self {
             name: trimmed(name.as_ref(), LONGEST_NAME),
@@ -79,7 +77,7 @@ impl SearchName {
 
 impl<T: AsRef<str>> From<T> for SearchName {
     fn from(name: T) -> Self {
-        Self { name: trimmed(name.as_ref(), LONGEST_NAME), keywords: String::new() }
+        Self::with_keywords(name, "")
     }
 }
 

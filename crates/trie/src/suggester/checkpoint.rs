@@ -9,10 +9,8 @@ use super::change::{Change, Value};
 use crate::error::SwapError;
 use crate::weight::Weight;
 
-/// A record of the changes made to a [`Suggester`](crate::Suggester) while you build a new index.
-///
-/// You get a checkpoint from [`checkpoint`](crate::Suggester::checkpoint) or
-/// [`compact`](crate::Suggester::compact). Pass it to [`swap`](crate::Suggester::swap).
+/// A record of the changes made to a [`Suggester`](crate::Suggester) while you build a new index
+/// for [`swap`](crate::Suggester::swap). See [`checkpoint`](crate::Suggester::checkpoint).
 ///
 /// A checkpoint keeps one record for each changed string, however often that string changes.
 /// Dropping the checkpoint and all its clones stops the recording and frees the records.
@@ -77,8 +75,7 @@ impl<W: Weight> Journals<W> {
         Checkpoint { journal }
     }
 
-    /// Records a change for each checkpoint that still exists. `result` is the string's value after
-    /// the change.
+    /// Records a change, whose `result` is the string's new value, for each remaining checkpoint.
     pub(super) fn record(&mut self, key: &[u8], change: Change<W>, result: Option<Value<W>>) {
         self.open.retain(|journal| {
             let Some(journal) = journal.upgrade() else { return false };

@@ -2,14 +2,14 @@ use std::sync::Arc;
 
 use super::change::{Change, Value};
 use crate::index::Index;
-use crate::overlay::Overlay;
 use crate::overlay::entry::Entry;
+use crate::overlay::node::Node;
 use crate::overlay::shadow::Shadow;
 use crate::weight::Weight;
 
 pub(super) struct State<B, W> {
     pub(super) base: Arc<Base<B, W>>,
-    pub(super) overlay: Overlay,
+    pub(super) overlay: Node,
     pub(super) len: usize,
     /// The number of changes since the index was put in place.
     pub(super) epoch: u64,
@@ -23,10 +23,9 @@ pub(super) struct Base<B, W> {
 
 impl<B: AsRef<[u8]>, W: Weight> State<B, W> {
     pub(super) fn new(index: Index<B, W>) -> Self {
-        let overlay = Overlay::new(index.fold());
         let len = index.len();
         let shadow = Shadow::new(len as u32);
-        Self { base: Arc::new(Base { index, shadow }), overlay, len, epoch: 0 }
+        Self { base: Arc::new(Base { index, shadow }), overlay: Node::default(), len, epoch: 0 }
     }
 
     pub(super) fn has_terms(&self) -> bool {
@@ -34,7 +33,7 @@ impl<B: AsRef<[u8]>, W: Weight> State<B, W> {
     }
 
     pub(super) fn get(&self, key: &[u8]) -> Option<Value<W>> {
-        let (_, entry) = self.overlay.root.find(key);
+        let (_, entry) = self.overlay.find(key);
         self.value(entry, self.rank(key, entry))
     }
 
@@ -43,7 +42,7 @@ impl<B: AsRef<[u8]>, W: Weight> State<B, W> {
     /// Call this only on the newest state. All states of an index share one `Shadow` (the bitmap of
     /// changed strings), whose epochs must never decrease.
     pub(super) fn apply(&mut self, key: &[u8], change: Change<W>) -> [Option<Value<W>>; 2] {
-        let (path, entry) = self.overlay.root.find(key);
+        let (path, entry) = self.overlay.find(key);
         let rank = self.rank(key, entry);
         let old = self.value(entry, rank);
         let new = change.apply(old);
@@ -60,14 +59,13 @@ impl<B: AsRef<[u8]>, W: Weight> State<B, W> {
             Some((weight, payload)) => Entry::new(weight.encode(), payload, rank),
             None => Entry::deleted(rank),
         };
-        self.overlay.root.put(&path, key, changed, entry);
+        self.overlay.put(&path, key, changed, entry);
         // Saturate as a precaution, because `old` may come from a damaged index.
         self.len = (self.len + usize::from(new.is_some())).saturating_sub(old.is_some().into());
         [old, new]
     }
 
-    /// Returns the rank of a string in the index. If the string has an `entry` in the overlay, the
-    /// rank is taken from there, which saves a search.
+    /// Returns the rank of a string in the index. An `entry` in the overlay saves the search.
     fn rank(&self, key: &[u8], entry: Option<Entry>) -> Option<u32> {
         entry.map_or_else(|| self.base.index.tree().rank_of(key), |entry| entry.base())
     }

@@ -7,11 +7,8 @@ use crate::index::Index;
 use crate::weight::Weight;
 
 impl<B: AsRef<[u8]>, W: Weight> Suggester<B, W> {
-    /// Builds a new index that includes all changes. Pass it to [`swap`](Self::swap), along with
-    /// the returned checkpoint.
-    ///
-    /// This call takes as long as building an index from sorted strings, but does not block readers
-    /// or writers.
+    /// Builds a new index with all changes, and returns it with the checkpoint for its
+    /// [`swap`](Self::swap). This takes as long as a build from sorted strings, but blocks nobody.
     ///
     /// ```
     /// # mod voussoir { pub use voussoir_trie as trie; }
@@ -62,8 +59,8 @@ impl<B: AsRef<[u8]>, W: Weight> Suggester<B, W> {
         self.shared.journals.lock().start()
     }
 
-    /// Replaces the suggester's index, after applying the changes made since `checkpoint` to the
-    /// new index. The swap is atomic: each reader sees either the old index or the new index.
+    /// Applies the changes made since `checkpoint` to `index`, and then makes it the suggester's
+    /// index, atomically.
     ///
     /// ```
     /// # mod voussoir { pub use voussoir_trie as trie; }
@@ -94,14 +91,11 @@ impl<B: AsRef<[u8]>, W: Weight> Suggester<B, W> {
     /// To discard all changes instead, pass a checkpoint that you have only just created. It is
     /// safe to [compact](Self::compact) while you are building another index.
     ///
-    /// The swap takes time proportional to the number of strings that have changed since the
-    /// checkpoint. Writers wait until it is done.
+    /// Writers wait during the swap, whose time is proportional to the number of changed strings.
     ///
     /// # Errors
     ///
-    /// Returns a [`SwapError`] if the new index has a different [`Fold`](crate::Fold) or lacks the
-    /// current one's [`terms`](crate::IndexBuilder::terms), if the checkpoint is another
-    /// suggester's, or if a compaction is [stale](SwapError::StaleCompaction).
+    /// Returns a [`SwapError`] if the index or the checkpoint does not fit this suggester.
     pub fn swap<C: Into<B>>(
         &self,
         index: Index<C, W>,
