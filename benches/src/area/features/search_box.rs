@@ -6,6 +6,8 @@
 //!
 //! A `LiveSearchBox` is compared with a new search box that has the same rows.
 
+mod catalog;
+
 use alloc::collections::BTreeMap;
 use core::cmp::Reverse;
 use core::hint::black_box;
@@ -46,6 +48,7 @@ pub(super) fn cases(inputs: &Inputs) -> Vec<Case> {
         }
         let peer = "words in a BTreeMap";
         cases.push(Computed::pair(name("build per row"), unit, peer, move || build(count)));
+        cases.extend(catalog::cases(count));
     }
 
     let count = inputs.large;
@@ -134,6 +137,20 @@ fn search(count: usize, typed: Typed) -> [f64; 2] {
     in_turns(ROUNDS, [&|| ask(&suggest), &|| ask(&scan)]).map(|time| time / QUERIES as f64)
 }
 
+/// Returns the mean time per query of two ways to search.
+fn time_queries(
+    queries: &[String],
+    ours: &dyn Fn(&str) -> Vec<String>,
+    plain: &dyn Fn(&str) -> Vec<String>,
+) -> [f64; 2] {
+    let ask = |find: &dyn Fn(&str) -> Vec<String>| {
+        for query in queries {
+            black_box(find(query));
+        }
+    };
+    in_turns(3 * ROUNDS, [&|| ask(ours), &|| ask(plain)]).map(|time| time / queries.len() as f64)
+}
+
 fn top_ten(search_box: &SearchBox, query: &str) -> Vec<String> {
     search_box.suggest(query).take(10).map(|hit| hit.display()).collect()
 }
@@ -186,15 +203,9 @@ fn search_changed(count: usize, typed: Typed) -> [f64; 2] {
     let rebuilt = rebuilt.reader();
     assert!(live.changes() > 0, "no change is pending");
 
-    let queries = queries(&rows, typed);
-    let ask = |find: &dyn Fn(&str) -> Vec<String>| {
-        for query in &queries {
-            black_box(find(query));
-        }
-    };
-    let ours = || ask(&|query| top_ten(&live.reader(), query));
-    let plain = || ask(&|query| top_ten(&rebuilt, query));
-    in_turns(3 * ROUNDS, [&ours, &plain]).map(|time| time / QUERIES as f64)
+    let ours = |query: &str| top_ten(&live.reader(), query);
+    let plain = |query: &str| top_ten(&rebuilt, query);
+    time_queries(&queries(&rows, typed), &ours, &plain)
 }
 
 /// Returns the mean time of all changes up to the one that rebuilds everything, including that one,
