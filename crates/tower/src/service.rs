@@ -19,3 +19,18 @@ impl<L, S: Clone> Layered<L, S> {
         mem::replace(&mut self.inner, clone)
     }
 }
+
+/// Implements `Layer` for a type whose service is a [`Layered`].
+macro_rules! impl_layer {
+    ($layer:ty) => {
+        impl<S> tower::Layer<S> for $layer {
+            type Service = Layered<Self, S>;
+
+            fn layer(&self, inner: S) -> Self::Service {
+                Layered { layer: self.clone(), inner }
+            }
+        }
+    };
+}
+
+pub(crate) use impl_layer;
