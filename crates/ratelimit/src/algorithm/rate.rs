@@ -11,7 +11,7 @@ pub(crate) const MAX_PERIOD: Duration = Duration::from_hours(10_000 * 24);
 
 const NAMED_PERIODS: [(&str, Duration); 4] = [
     ("s", Duration::from_secs(1)),
-    ("min", Duration::from_secs(60)),
+    ("min", Duration::from_mins(1)),
     ("h", Duration::from_hours(1)),
     ("day", Duration::from_hours(24)),
 ];
@@ -56,7 +56,7 @@ macro_rules! constructors {
 
             #[doc = concat!("Allows ", $what, " per minute.")]
             pub const fn per_minute($count: u32) -> Self {
-                Self::new($count, Duration::from_secs(60))
+                Self::new($count, Duration::from_mins(1))
             }
 
             #[doc = concat!("Allows ", $what, " per hour.")]

@@ -28,10 +28,6 @@ pub(crate) struct Charge {
     pub(crate) hold: Option<u32>,
 }
 
-#[expect(
-    clippy::inline_always,
-    reason = "the compiler then drops the fields that the caller does not read"
-)]
 impl Store {
     /// Checks a request, and charges it if it is allowed. If the charge has a hold, the caller must
     /// [`settle`](Self::settle) it.

@@ -17,10 +17,6 @@ pub(crate) struct Wide {
     pub(crate) bucket: Option<PreparedGcra>,
 }
 
-#[expect(
-    clippy::inline_always,
-    reason = "the compiler then drops the fields that the caller does not read"
-)]
 impl Wide {
     /// Applies an operation to a key. Fails if the key is new and there is no space.
     #[inline(always)]
