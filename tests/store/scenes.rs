@@ -72,7 +72,7 @@ fn finish(store: &mut Store<impl Entry>, switch: &mut Switch) {
 /// Makes each node take the current step of the ring switch. A node that fails tries again a second
 /// later.
 fn take_step_everywhere(store: &mut Store<impl Entry>, switch: &mut Switch) {
-    let deadline = store.now.saturating_add(Duration::from_secs(60));
+    let deadline = store.now.saturating_add(Duration::from_mins(1));
     for id in switch.waits_for(store) {
         while switch.take_step(store, &id).is_err() {
             assert!(store.now < deadline, "{id} cannot take {:?}", switch.step());

@@ -38,7 +38,7 @@ impl Elements {
 
         Ok(Self {
             names: Index::from_bytes(saved_index)?,
-            details: Cache::builder(100).ttl(Duration::from_secs(60)).build()?,
+            details: Cache::builder(100).ttl(Duration::from_mins(1)).build()?,
             server,
         })
     }

@@ -14,7 +14,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     sessions.migrate().await?;
     tokio::spawn(async move {
         loop {
-            tokio::time::sleep(Duration::from_secs(60)).await;
+            tokio::time::sleep(Duration::from_mins(1)).await;
             _ = sessions.delete_expired().await; // after a failure, the next round deletes them
         }
     });

@@ -18,7 +18,7 @@ pub struct Catalog {
 
 impl Catalog {
     pub fn new(db: sqlx::SqlitePool) -> Self {
-        let cache = Cache::builder(1).ttl(Duration::from_secs(60));
+        let cache = Cache::builder(1).ttl(Duration::from_mins(1));
         Self { db, cache: cache.build().expect("valid options") }
     }
 

@@ -17,7 +17,7 @@ use voussoir::ratelimit::{FixedWindow, RateLimiter};
 
 const CALLS: u32 = 10_000;
 const SHORT_QUEUE: u32 = 100;
-const MAX_WAIT: Duration = Duration::from_secs(60);
+const MAX_WAIT: Duration = Duration::from_mins(1);
 
 /// Tells the program under Valgrind how many callers should wait at a time.
 const WAITING: &str = "VOUSSOIR_WAITING";

@@ -48,7 +48,7 @@ async fn failed_calls(layer: PolicyLayer, refusal: StatusCode) -> usize {
 
 fn layer_with_a_supplied_wait() -> TestResult<PolicyLayer> {
     as_shown_in! { "src/guide/quota.md":
-        let policy = Policy::batch(Duration::from_secs(120)).build()?;
+        let policy = Policy::batch(Duration::from_mins(2)).build()?;
         let quota =
             OneQuota { status: StatusCode::TOO_MANY_REQUESTS, wait: Duration::from_secs(1) };
         let layer = PolicyLayer::new(policy).classify(quota);

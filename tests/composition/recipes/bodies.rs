@@ -59,8 +59,8 @@ async fn the_batch_client_times_out_on_a_body_that_stalls_or_trickles() -> Resul
         let layer = PolicyLayer::new(policy)
             .cost(|request| request.extensions.get().map_or(1, |&Estimate(tokens)| tokens))
             .idempotent(|_| true)
-            .body_timeout(Duration::from_secs(60));
-        let http = reqwest::Client::builder().timeout(Duration::from_secs(600)).build()?;
+            .body_timeout(Duration::from_mins(1));
+        let http = reqwest::Client::builder().timeout(Duration::from_mins(10)).build()?;
         let client = ClientBuilder::new(http).with(layer).build();
     }
 
@@ -76,7 +76,7 @@ async fn the_batch_client_times_out_on_a_body_that_stalls_or_trickles() -> Resul
 async fn the_crawler_times_out_on_a_body_that_stalls_or_trickles() -> Result<()> {
     as_shown_in! { "src/guide/quota.md":
         let policy = Policy::builder()
-            .timeout(Duration::from_secs(600))
+            .timeout(Duration::from_mins(10))
             .attempt_timeout(Duration::from_secs(30))
             .retry(Retry::default())
             .pause_on_refusal()
@@ -85,7 +85,7 @@ async fn the_crawler_times_out_on_a_body_that_stalls_or_trickles() -> Result<()>
     }
     let plain = ClientBuilder::new(reqwest::Client::new()).with(layer.clone()).build();
     as_shown_in! { "src/guide/quota.md":
-        let http = reqwest::Client::builder().timeout(Duration::from_secs(60)).build()?;
+        let http = reqwest::Client::builder().timeout(Duration::from_mins(1)).build()?;
         let client = ClientBuilder::new(http).with(layer).build();
     }
 
@@ -107,9 +107,9 @@ async fn endless_keep_alive_events_hit_the_reqwest_timeout_but_not_the_body_time
         let layer = PolicyLayer::new(policy)
             .key(|request| request.extensions.get::<Tenant>().cloned())
             .hold_through_body()
-            .body_timeout(Duration::from_secs(60));
+            .body_timeout(Duration::from_mins(1));
         let http = reqwest::Client::builder()
-            .timeout(Duration::from_secs(600))
+            .timeout(Duration::from_mins(10))
             .retry(reqwest::retry::never())
             .build()?;
         let client = ClientBuilder::new(http).with(layer).build();

@@ -19,7 +19,7 @@ type Names = Cache<u32, Option<String>>;
 
 /// The network delay to or from the database.
 const ONE_WAY: Duration = Duration::from_millis(100);
-const TTL: Duration = Duration::from_secs(300);
+const TTL: Duration = Duration::from_mins(5);
 
 /// A database with one row, which has the key 7.
 #[derive(Clone)]
@@ -95,7 +95,7 @@ impl Store<u32, String> for Database {
 fn names() -> TestResult<Names> {
     as_shown_in! { "crates/cache/docs/patterns.md":
         let names =
-            Cache::<u32, Option<String>>::builder(10_000).ttl(Duration::from_secs(300)).build()?;
+            Cache::<u32, Option<String>>::builder(10_000).ttl(Duration::from_mins(5)).build()?;
     }
     Ok(names)
 }
@@ -324,8 +324,8 @@ async fn a_running_refresh_stores_no_old_value_if_the_writer_removes_the_key() -
     for (writer, ends_outdated) in [(Writer::Removes, false), (Writer::IgnoresCache, true)] {
         as_shown_in! { "crates/cache/docs/patterns.md":
             let names = Cache::<u32, Option<String>>::builder(10_000)
-                .ttl(Duration::from_secs(300))
-                .refresh_ahead(Duration::from_secs(60))
+                .ttl(Duration::from_mins(5))
+                .refresh_ahead(Duration::from_mins(1))
                 .background_timeout(Duration::from_secs(20))
                 .build()?;
         }

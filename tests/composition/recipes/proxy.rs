@@ -80,7 +80,7 @@ fn proxy() -> Result<PolicyLayer> {
     }
     as_shown_in! { "examples/proxy.rs":
         let policy = Policy::builder()
-            .timeout(Duration::from_secs(60))
+            .timeout(Duration::from_mins(1))
             .retry(Retry::new(Backoff::exponential(Duration::from_millis(10)).jitter()))
             .build()?;
         let policy = PolicyLayer::new(policy).idempotent(|request| request.method.is_idempotent());

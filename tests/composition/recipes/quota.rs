@@ -172,7 +172,7 @@ fn layer_for_tenants(calls_per_second: u32) -> Result<PolicyLayer, Box<dyn Error
         let layer = PolicyLayer::new(policy)
             .key(|request| request.extensions.get::<Tenant>().cloned())
             .hold_through_body()
-            .body_timeout(Duration::from_secs(60));
+            .body_timeout(Duration::from_mins(1));
     }
     Ok(layer)
 }

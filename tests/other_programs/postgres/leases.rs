@@ -17,7 +17,7 @@ use super::session::{Session, bind};
 use super::{Postgres, statements_of};
 
 const PAGE: &str = include_str!("../../../crates/idgen/src/lease.rs");
-const TTL: Duration = Duration::from_secs(60);
+const TTL: Duration = Duration::from_mins(1);
 
 /// The lease of this process, and the generator from which its handlers take their ids.
 type Current = Mutex<Option<(WorkerLease, Snowflake)>>;

@@ -83,7 +83,7 @@ pub(super) fn a_loader_in_a_transaction_shares_uncommitted_rows(db: &Postgres) {
 }
 
 pub(super) fn a_failed_refresh_silently_aborts_its_transaction(db: &Postgres) {
-    const TTL: Duration = Duration::from_secs(60);
+    const TTL: Duration = Duration::from_mins(1);
 
     let [caller, separate] = two_clients(db);
 

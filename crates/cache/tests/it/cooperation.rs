@@ -10,7 +10,7 @@ use voussoir_cache::write_behind::{BatchError, Store, Write};
 use crate::support::modes;
 
 const MS: Duration = Duration::from_millis(1);
-const MINUTE: Duration = Duration::from_secs(60);
+const MINUTE: Duration = Duration::from_mins(1);
 
 /// Works for 5 s, and yields only when it has used up tokio's cooperative budget.
 async fn busy() -> Result<(), &'static str> {

@@ -74,7 +74,7 @@ fn a_clock_that_jumps_ahead_and_back_does_not_extend_ttls() {
     let hour = 3_600 * SEC;
     for wrong_insertion in [false, true] {
         let clock = ManualClock::new();
-        clock.set(Nanos::from_secs(3_600));
+        clock.set(Nanos::from_secs(3600));
         let cache = Cache::<u8, u8>::builder(100).ttl(60 * SEC).clock(&clock).build().unwrap();
         cache.insert(1, 1);
 
@@ -264,13 +264,13 @@ fn unread_keys_still_expire_after_the_clock_is_set_back() {
     let clock = ManualClock::new();
     let origin = clock.now();
     clock.advance(Duration::from_hours(24));
-    let cache = Cache::builder(100_000).ttl(Duration::from_secs(60)).clock(&clock).build().unwrap();
+    let cache = Cache::builder(100_000).ttl(Duration::from_mins(1)).clock(&clock).build().unwrap();
     for key in 0..1_000 {
         cache.insert(key, ());
     }
 
     clock.set(origin);
     assert!(cache.get(&0).is_some());
-    clock.advance(Duration::from_secs(60));
+    clock.advance(Duration::from_mins(1));
     assert!((0..1_000).all(|key| cache.get(&key).is_none()));
 }

@@ -85,6 +85,6 @@ async fn a_long_cycle_of_shared_loads_is_detected() {
     };
     let callers = (0..LENGTH).map(|key| async move { cache.get_or_load_async(&key, load).await });
 
-    let results = timeout(Duration::from_secs(60), join_all(callers)).await.expect("a deadlock");
+    let results = timeout(Duration::from_mins(1), join_all(callers)).await.expect("a deadlock");
     assert!(results.iter().all(|result| *result == Ok(1)), "{results:?}");
 }

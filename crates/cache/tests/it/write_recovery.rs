@@ -19,7 +19,7 @@ use voussoir_core::internal::Random;
 use crate::support::{Mode, SEC, tokio_clock};
 
 const TICK: Duration = Duration::from_millis(50);
-const LENGTH: Duration = Duration::from_secs(120);
+const LENGTH: Duration = Duration::from_mins(2);
 const FAULT_BEGINS: Duration = Duration::from_secs(10);
 const INTERVAL: Duration = Duration::from_millis(500);
 const TIMEOUT: Duration = Duration::from_secs(10);

@@ -15,7 +15,7 @@ use voussoir_core::internal::Random;
 use crate::support::{Mode, SEC, build_with_task, tokio_clock};
 
 const MS: Duration = Duration::from_millis(1);
-const OUTAGE: Duration = Duration::from_secs(120);
+const OUTAGE: Duration = Duration::from_mins(2);
 
 type Queue = WriteBehind<u32, ()>;
 

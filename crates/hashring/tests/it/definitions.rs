@@ -83,9 +83,9 @@ proptest! {
         for key in keys {
             let hash = xxh3_64(&key);
             let order: Vec<&Node> = rendezvous.replicas(&key, usize::MAX).collect();
-            for pair in order.windows(2) {
-                let better = rendezvous_cost(pair[0], hash);
-                let worse = rendezvous_cost(pair[1], hash);
+            for &[first, second] in order.array_windows() {
+                let better = rendezvous_cost(first, hash);
+                let worse = rendezvous_cost(second, hash);
                 prop_assert!(better <= worse * 1.001, "{better} {worse}");
             }
         }

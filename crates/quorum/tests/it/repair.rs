@@ -57,7 +57,7 @@ proptest! {
         let leaves =
             ranges.iter().flat_map(|range| (range.start() >> shift)..=(range.end() >> shift));
         prop_assert_eq!(leaves.collect::<BTreeSet<u64>>(), differing);
-        let sorted_and_joined = ranges.windows(2).all(|pair| pair[0].end() + 1 < *pair[1].start());
+        let sorted_and_joined = ranges.array_windows().all(|[one, next]| one.end() + 1 < *next.start());
         prop_assert!(sorted_and_joined);
 
         // Updating one tree key by key to the contents of the other makes them equal.

@@ -7,7 +7,7 @@ use voussoir_core::Nanos;
 use voussoir_core::internal::Random;
 
 const LIMIT: u32 = 100;
-const PERIOD: Duration = Duration::from_secs(60);
+const PERIOD: Duration = Duration::from_mins(1);
 
 /// Sends 100,000 requests at `load` times the limit. Returns the mean relative error of the
 /// counter's estimate, and how often the estimate and the true count were on different sides of the

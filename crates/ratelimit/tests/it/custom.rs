@@ -111,7 +111,7 @@ fn peeking_or_refunding_with_another_limit_does_not_change_a_keys_limit() {
     assert!(limiter.check(&ada("unlimited", 0)).is_allowed());
     assert!(!limiter.check(&ada("blocked", 0)).is_allowed());
 
-    clock.advance(Duration::from_secs(60));
+    clock.advance(Duration::from_mins(1));
     assert_eq!(limiter.peek_n(&ada("N/day", 5), 0).remaining(), 1);
 }
 

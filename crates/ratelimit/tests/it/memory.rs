@@ -17,7 +17,7 @@ fn flooded(clock: &ManualClock) -> RateLimiter {
     for key in 0..FLOOD {
         assert!(limiter.check(&key).is_allowed());
     }
-    clock.advance(Duration::from_secs(60));
+    clock.advance(Duration::from_mins(1));
     limiter
 }
 

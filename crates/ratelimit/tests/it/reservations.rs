@@ -12,7 +12,7 @@ use voussoir_ratelimit::{CalendarMonth, Key, Limit, ManualClock, RateLimiter, To
 
 use crate::{manual, plan, retry_after};
 
-const MINUTE: Duration = Duration::from_secs(60);
+const MINUTE: Duration = Duration::from_mins(1);
 
 fn custom(limit: &str) -> Key<'static> {
     Key::new("ada").with_limit(limit.parse::<Limit>().unwrap())

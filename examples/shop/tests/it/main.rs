@@ -218,6 +218,5 @@ fn play(app: App, history: &History) -> Option<(Vec<Visitor>, Visitor)> {
 
     // Each history has its own runtime, so that its server and its connections end with it.
     let runtime = Runtime::new().unwrap();
-    runtime
-        .block_on(async { timeout(Duration::from_secs(120), play).await.expect("a visit hangs") })
+    runtime.block_on(async { timeout(Duration::from_mins(2), play).await.expect("a visit hangs") })
 }

@@ -51,7 +51,7 @@ impl Site {
         let db = connect(&directory, Arc::clone(&next_stall)).await;
         fill(&db).await;
 
-        let timeout = if history.has_faults { SHORT_TIMEOUT } else { Duration::from_secs(60) };
+        let timeout = if history.has_faults { SHORT_TIMEOUT } else { Duration::from_mins(1) };
         let shop = serve(app(db.clone(), timeout)).await;
         let transport = history.transport;
         let proxy = match transport {
@@ -84,7 +84,7 @@ pub async fn connect(directory: &TempDir, next_stall: Arc<Mutex<Duration>>) -> S
         .filename(directory.path().join("shop.db"))
         .create_if_missing(true)
         .synchronous(SqliteSynchronous::Off)
-        .busy_timeout(Duration::from_secs(60));
+        .busy_timeout(Duration::from_mins(1));
 
     let pool = SqlitePoolOptions::new().after_connect(move |connection, _| {
         let next_stall = Arc::clone(&next_stall);
