@@ -147,12 +147,8 @@ impl fmt::Display for Check {
             None => f.write_str("held")?,
         }
 
-        write!(
-            f,
-            ": {property}, {found:.0} {}, at most {:.0} allowed",
-            property.unit(),
-            allowed.floor()
-        )
+        let unit = property.unit();
+        write!(f, ": {property}, {found:.0} {unit}, at most {:.0} allowed", allowed.floor())
     }
 }
 

@@ -2,7 +2,6 @@
 
 use voussoir_breaker::Bulkhead;
 
-use crate::model::call::Call;
 use crate::scenario::Scenario;
 
 /// The kind of [`Bulkhead`] that each server in a [`Scenario`] uses to shed load.
@@ -17,7 +16,7 @@ use crate::scenario::Scenario;
 pub enum ServerBulkhead {
     /// Calls are served in the order in which they arrive, whoever sent them.
     Unkeyed,
-    /// Each [account](Call::account) gets a fair share.
+    /// Each [account](crate::Call::account) gets a fair share.
     ByAccount,
 }
 
@@ -29,14 +28,5 @@ impl Scenario {
         let options = Bulkhead::builder(self.workers as u32 * weight).queue(queue, self.timeout);
 
         self.bulkhead.map(|_| options.build())
-    }
-}
-
-impl ServerBulkhead {
-    pub(crate) fn handle(self, bulkhead: &Bulkhead, call: Call) -> Bulkhead {
-        match self {
-            Self::Unkeyed => bulkhead.clone(),
-            Self::ByAccount => bulkhead.for_key(&call.account()),
-        }
     }
 }

@@ -6,7 +6,6 @@ use std::mem::DropGuard;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use tokio::runtime::Handle;
@@ -15,11 +14,12 @@ use voussoir_breaker::BulkheadPermit;
 use voussoir_core::internal::Random;
 
 use crate::error::ServerError;
+use crate::model::bulkhead::ServerBulkhead;
 use crate::model::call::{Call, CallKind};
 use crate::model::cluster::{LOCAL_ZONE, REMOTE_ZONE};
 use crate::model::world::{Machine, World};
 use crate::random;
-use crate::scenario::fault::FaultKind;
+use crate::scenario::fault::{Fault, FaultKind};
 use crate::scenario::membership::Member;
 use crate::time::{TICK, nearest_tick, seconds};
 
@@ -107,7 +107,7 @@ impl Server {
             sleep(nearest_tick(scenario.remote_latency)).await;
         }
         let now = self.world.now();
-        if self.machine().weight() == 0 || self.faults(now).any(|kind| kind == FaultKind::Down) {
+        if self.machine().weight() == 0 || self.faults(now).any(|it| it.kind == FaultKind::Down) {
             return Err(ServerError::ConnectionRefused);
         }
         read_request.await;
@@ -126,7 +126,7 @@ impl Server {
         let time = seconds(self.service_time(now) * variation * damage.slowdown * cost);
         let work = self.clone().work(time, damage.paused_until, permit);
         if scenario.finish_canceled {
-            Uncancelable(Some(Box::pin(work))).await?;
+            uncancelable(Box::pin(work)).await?;
         } else {
             work.await?;
         }
@@ -166,10 +166,10 @@ impl Server {
         now: Duration,
         random: &mut Random,
     ) -> Result<Damage, ServerError> {
-        let scenario = &self.world.scenario;
+        let world = &self.world;
         let mut damage = Damage { slowdown: 1.0, paused_until: Duration::ZERO, breaks_body: false };
 
-        for fault in scenario.faults_at(now).filter(|fault| fault.hits(self.id())) {
+        for fault in self.faults(now) {
             match fault.kind {
                 FaultKind::PartialHang { share } if random.fraction() >= share => {}
                 FaultKind::Hang | FaultKind::PartialHang { .. } => {
@@ -188,10 +188,7 @@ impl Server {
                     return Err(status(code, retry_after).await);
                 }
                 FaultKind::SharedLimit { share }
-                    if !self
-                        .world
-                        .shared_limit
-                        .take_token(self.world.now(), share * scenario.rate) =>
+                    if !world.shared_limit.take_token(world.now(), share * world.scenario.rate) =>
                 {
                     return Err(status(429, true).await);
                 }
@@ -211,20 +208,23 @@ impl Server {
     /// If the server has a bulkhead, waits for its permit.
     async fn admit(&self, call: Call) -> Result<Option<BulkheadPermit>, ServerError> {
         let scenario = &self.world.scenario;
-        if call.kind == CallKind::ErrorPage {
-            return Err(status(500, false).await);
-        }
-        if call.kind == CallKind::LimitedResource {
-            return Err(status(429, true).await);
-        }
-        if !call.kind.is_good() && call.kind != CallKind::Heavy {
-            sleep(nearest_tick(3 * scenario.timeout)).await;
-            return Err(status(504, false).await);
+        match call.kind {
+            CallKind::ErrorPage => return Err(status(500, false).await),
+            CallKind::LimitedResource => return Err(status(429, true).await),
+            CallKind::SlowPage | CallKind::Impatient | CallKind::StalledUpload => {
+                sleep(nearest_tick(3 * scenario.timeout)).await;
+                return Err(status(504, false).await);
+            }
+            _ => {}
         }
 
         let machine = self.machine();
         if let Some((kind, bulkhead)) = scenario.bulkhead.zip(machine.bulkhead.as_ref()) {
-            return match kind.handle(bulkhead, call).acquire_async().await {
+            let bulkhead = match kind {
+                ServerBulkhead::Unkeyed => bulkhead.clone(),
+                ServerBulkhead::ByAccount => bulkhead.for_key(&call.account()),
+            };
+            return match bulkhead.acquire_async().await {
                 Ok(permit) => Ok(Some(permit)),
                 Err(_) => Err(status(503, scenario.retry_after).await),
             };
@@ -279,9 +279,8 @@ impl Server {
         scenario.service_time.as_secs_f64() / speed * scenario.slowdown(self.id(), now)
     }
 
-    fn faults(&self, now: Duration) -> impl Iterator<Item = FaultKind> {
-        let faults = self.world.scenario.faults_at(now);
-        faults.filter(|fault| fault.hits(self.id())).map(|fault| fault.kind)
+    fn faults(&self, now: Duration) -> impl Iterator<Item = &Fault> {
+        self.world.scenario.faults_at(now).filter(|fault| fault.hits(self.id()))
     }
 
     fn count_execution(&self, call: Call) {
@@ -310,25 +309,16 @@ async fn status(code: u16, retry_after: bool) -> ServerError {
     ServerError::Status { code, retry_after: retry_after.then_some(RETRY_AFTER) }
 }
 
-/// Work that moves to a task of its own if the client cancels it. Spawning a task for every call up
-/// front would be slower.
-struct Uncancelable(Option<BoxFuture<Result<(), ServerError>>>);
-
-impl Future for Uncancelable {
-    type Output = Result<(), ServerError>;
-
-    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
-        let Some(work) = &mut self.0 else { return Poll::Pending };
-        let result = ready!(work.as_mut().poll(context));
-        self.0 = None;
-        Poll::Ready(result)
-    }
-}
-
-impl Drop for Uncancelable {
-    fn drop(&mut self) {
-        if let (Some(work), Ok(runtime)) = (self.0.take(), Handle::try_current()) {
+/// Runs `work`, and moves it to a task of its own if the client cancels it. Spawning a task for
+/// every call up front would be slower.
+async fn uncancelable<T: Send + 'static>(work: BoxFuture<T>) -> T {
+    let mut work = DropGuard::new(work, |work| {
+        if let Ok(runtime) = Handle::try_current() {
             runtime.spawn(work);
         }
-    }
+    });
+
+    let result = work.as_mut().await;
+    drop(DropGuard::dismiss(work));
+    result
 }

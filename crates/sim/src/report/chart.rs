@@ -148,11 +148,8 @@ impl Chart<'_> {
             ("neighbor", "noisy neighbor", self.scenario.neighbor.is_some()),
         ];
         for (class, label, _) in shades.into_iter().filter(|&(_, _, is_shown)| is_shown) {
-            writeln!(
-                f,
-                r#"<rect class="{class}" x="{x}" y="{}" width="24" height="14"/>"#,
-                y - 7.0
-            )?;
+            let top = y - 7.0;
+            writeln!(f, r#"<rect class="{class}" x="{x}" y="{top}" width="24" height="14"/>"#)?;
             text(f, x + 30.0, y + 4.0, "start", label)?;
             x += 100.0;
         }

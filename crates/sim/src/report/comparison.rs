@@ -154,12 +154,9 @@ impl fmt::Display for Comparison {
 
         let verdict = verdict(proposed, current);
         writeln!(f, "\nin failed calls, the proposed client is {verdict} than the current one")?;
-        write!(
-            f,
-            "seed by seed, it is better in {}, and worse in {}",
-            list(&self.better_seeds),
-            list(&self.worse_seeds)
-        )?;
+        let better = list(&self.better_seeds);
+        let worse = list(&self.worse_seeds);
+        write!(f, "seed by seed, it is better in {better}, and worse in {worse}")?;
         self.current.write_notes(f, "the current client")?;
         self.proposed.write_notes(f, "the proposed client")?;
 

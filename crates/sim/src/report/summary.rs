@@ -159,11 +159,8 @@ impl fmt::Display for Summary {
         let baseline = self.baseline();
         write_table(f, self.scenarios, &[("client", client), ("baseline", baseline)])?;
 
-        write!(
-            f,
-            "\nin failed calls, the client is {} than the baseline",
-            verdict(client, baseline)
-        )?;
+        let verdict = verdict(client, baseline);
+        write!(f, "\nin failed calls, the client is {verdict} than the baseline")?;
         if baseline.failed == 0 {
             f.write_str("\nnote: the baseline failed no call, so no outage was tested")?;
         }

@@ -90,24 +90,6 @@ impl Ingredient {
         Self::PartialHang,
     ];
 
-    fn name(self) -> &'static str {
-        match self {
-            Self::Weights => "weights",
-            Self::Zones => "zones",
-            Self::SlowStart => "slow_start",
-            Self::Membership => "membership",
-            Self::Grpc => "grpc",
-            Self::StartInOutage => "start_in_outage",
-            Self::ShortPatience => "short_patience",
-            Self::RateLimit => "rate_limit",
-            Self::HeavyNeighbor => "heavy_neighbor",
-            Self::WorkerPool => "worker_pool",
-            Self::LimitedResource => "limited_resource",
-            Self::PartialHang => "partial_hang",
-            Self::Standby => "standby",
-        }
-    }
-
     fn add(self, scenario: &mut Scenario, facts: &Simulation, random: &mut Random) {
         match self {
             Self::Weights | Self::Zones | Self::Standby if scenario.servers == 1 => {}
@@ -170,7 +152,21 @@ impl Ingredient {
 
 impl fmt::Display for Ingredient {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(self.name())
+        f.pad(match self {
+            Self::Weights => "weights",
+            Self::Zones => "zones",
+            Self::SlowStart => "slow_start",
+            Self::Membership => "membership",
+            Self::Grpc => "grpc",
+            Self::StartInOutage => "start_in_outage",
+            Self::ShortPatience => "short_patience",
+            Self::RateLimit => "rate_limit",
+            Self::HeavyNeighbor => "heavy_neighbor",
+            Self::WorkerPool => "worker_pool",
+            Self::LimitedResource => "limited_resource",
+            Self::PartialHang => "partial_hang",
+            Self::Standby => "standby",
+        })
     }
 }
 
@@ -179,8 +175,9 @@ impl FromStr for Ingredient {
     type Err = ConfigError;
 
     fn from_str(text: &str) -> Result<Self, ConfigError> {
-        Self::ALL.iter().copied().find(|ingredient| ingredient.name() == text).ok_or_else(|| {
-            let names: Vec<_> = Self::ALL.iter().map(|ingredient| ingredient.name()).collect();
+        let found = Self::ALL.iter().copied().find(|ingredient| ingredient.to_string() == text);
+        found.ok_or_else(|| {
+            let names: Vec<_> = Self::ALL.iter().map(ToString::to_string).collect();
             let expected = format!("one of {}", names.join(", "));
             ConfigError::new("ingredient", format_args!("{text:?}"), expected)
         })

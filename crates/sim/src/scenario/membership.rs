@@ -46,10 +46,9 @@ pub(crate) fn total_weight<'a>(members: impl IntoIterator<Item = &'a Member>) ->
 
 impl Scenario {
     pub(crate) fn member(&self, id: usize) -> Member {
-        let weight = self.weights.get(id).copied().unwrap_or(1);
         Member {
             id,
-            weight,
+            weight: self.weights.get(id).copied().unwrap_or(1),
             is_remote: self.remote.contains(&id),
             is_standby: self.standby.contains(&id),
         }

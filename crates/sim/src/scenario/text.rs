@@ -41,79 +41,57 @@ impl Scenario {
             Distribution::LogNormal => "log-normal".to_owned(),
             Distribution::Tail { ratio } => format!("log-normal (p99 = {ratio:.1} x p50)"),
         };
-        let mut facts = vec![
-            format!("{} x {} workers", self.servers, self.workers),
-            format!("{} {distribution}", milliseconds(self.service_time)),
-            match (self.queue, self.retry_after) {
-                (None, _) => "unbounded queue".to_owned(),
-                (Some(places), false) => format!("queue {places}"),
-                (Some(places), true) => format!("queue {places} with Retry-After"),
-            },
+        let queue = match (self.queue, self.retry_after) {
+            (None, _) => "unbounded queue".to_owned(),
+            (Some(places), false) => format!("queue {places}"),
+            (Some(places), true) => format!("queue {places} with Retry-After"),
+        };
+        let standby = Vec::from_iter(&self.standby);
+        let remote = Vec::from_iter(&self.remote);
+        let remote_latency = milliseconds(self.remote_latency);
+        let warm_up = self.warm_up.as_secs_f64();
+
+        let facts = [
+            Some(format!("{} x {} workers", self.servers, self.workers)),
+            Some(format!("{} {distribution}", milliseconds(self.service_time))),
+            Some(queue),
+            self.bulkhead.map(|kind| match kind {
+                ServerBulkhead::Unkeyed => "bulkhead".to_owned(),
+                ServerBulkhead::ByAccount => "bulkhead by account".to_owned(),
+            }),
+            self.unequal_speeds.then(|| "unequal speeds".to_owned()),
+            self.rate_limit.map(|Quota { published, granted }| {
+                format!("rate limit {published}/s that grants {granted}/s")
+            }),
+            self.finish_canceled.then(|| "finish canceled calls".to_owned()),
+            (!self.weights.is_empty()).then(|| format!("weights {:?}", self.weights)),
+            (!standby.is_empty()).then(|| format!("standby {standby:?}")),
+            (!remote.is_empty()).then(|| format!("remote {remote:?} +{remote_latency}")),
+            (warm_up > 0.0).then(|| format!("warm-up {warm_up:.1} s")),
         ];
-
-        match self.bulkhead {
-            Some(ServerBulkhead::Unkeyed) => facts.push("bulkhead".to_owned()),
-            Some(ServerBulkhead::ByAccount) => facts.push("bulkhead by account".to_owned()),
-            None => {}
-        }
-
-        if self.unequal_speeds {
-            facts.push("unequal speeds".to_owned());
-        }
-        if let Some(Quota { published, granted }) = self.rate_limit {
-            facts.push(format!("rate limit {published}/s that grants {granted}/s"));
-        }
-        if self.finish_canceled {
-            facts.push("finish canceled calls".to_owned());
-        }
-        if !self.weights.is_empty() {
-            facts.push(format!("weights {:?}", self.weights));
-        }
-        if !self.standby.is_empty() {
-            facts.push(format!("standby {:?}", Vec::from_iter(&self.standby)));
-        }
-        if !self.remote.is_empty() {
-            let latency = milliseconds(self.remote_latency);
-            facts.push(format!("remote {:?} +{latency}", Vec::from_iter(&self.remote)));
-        }
-        if !self.warm_up.is_zero() {
-            facts.push(format!("warm-up {:.1} s", self.warm_up.as_secs_f64()));
-        }
-
-        facts
+        facts.into_iter().flatten().collect()
     }
 
     fn describe_traffic(&self) -> Vec<String> {
         let kinds: Vec<_> = self.calls.iter().map(ToString::to_string).collect();
         let protocol = if self.grpc { " as gRPC" } else { "" };
-        let mut facts = vec![
-            format!("{:.1}/s {}{protocol}", self.rate, kinds.join("+")),
-            format!("utilization {:.0}%", 100.0 * self.utilization(self.local_weight())),
-            format!("timeout {} s", self.timeout.as_secs_f64()),
+        let client_start = self.client_start.as_secs_f64();
+
+        let facts = [
+            Some(format!("{:.1}/s {}{protocol}", self.rate, kinds.join("+"))),
+            Some(format!("utilization {:.0}%", 100.0 * self.utilization(self.local_weight()))),
+            Some(format!("timeout {} s", self.timeout.as_secs_f64())),
+            self.patience.map(|patience| format!("patience {}", milliseconds(patience))),
+            self.deadline.map(|deadline| match deadline {
+                Duration::MAX => "no deadline".to_owned(),
+                _ => format!("deadline {} s", deadline.as_secs_f64()),
+            }),
+            (self.processes > 1).then(|| format!("{} processes", self.processes)),
+            self.worker_pool.map(|workers| format!("worker pool of {workers}")),
+            self.cache.then(|| "with a cache".to_owned()),
+            (client_start > 0.0).then(|| format!("client starts at {client_start:.1} s")),
         ];
-
-        if let Some(patience) = self.patience {
-            facts.push(format!("patience {}", milliseconds(patience)));
-        }
-        match self.deadline {
-            Some(Duration::MAX) => facts.push("no deadline".to_owned()),
-            Some(deadline) => facts.push(format!("deadline {} s", deadline.as_secs_f64())),
-            None => {}
-        }
-        if self.processes > 1 {
-            facts.push(format!("{} processes", self.processes));
-        }
-        if let Some(workers) = self.worker_pool {
-            facts.push(format!("worker pool of {workers}"));
-        }
-        if self.cache {
-            facts.push("with a cache".to_owned());
-        }
-        if !self.client_start.is_zero() {
-            facts.push(format!("client starts at {:.1} s", self.client_start.as_secs_f64()));
-        }
-
-        facts
+        facts.into_iter().flatten().collect()
     }
 
     fn describe_changes(&self) -> Vec<String> {
