@@ -17,17 +17,10 @@ pub(super) fn hashes(bytes: &[u8]) -> [u64; 4] {
     [0, 32, 64, 96].map(|shift| ((digest >> shift) as u64) << 32)
 }
 
-pub(super) fn for_each_point(
-    nodes: &NodeTable,
-    node: &Node,
-    vnodes: u32,
-    mut add: impl FnMut(u64),
-) {
+pub(super) fn points(nodes: &NodeTable, node: &Node, vnodes: u32) -> impl Iterator<Item = u64> {
     let server = node.label().trim_suffix(DEFAULT_PORT);
-    for digest in 0..digest_count(nodes, node, vnodes) {
-        let points = hashes(format!("{server}-{digest}").as_bytes());
-        points.into_iter().for_each(&mut add);
-    }
+    let digests = 0..digest_count(nodes, node, vnodes);
+    digests.flat_map(move |digest| hashes(format!("{server}-{digest}").as_bytes()))
 }
 
 /// Returns how many MD5 digests to compute for `node`. The ring has 40 digests (160 points) per
@@ -53,9 +46,7 @@ mod tests {
         let first_point = |label: &str| {
             let node = Node::new("a").with_label(label);
             let nodes = NodeTable::sorted(vec![node.clone()]).expect("valid");
-            let mut points = Vec::new();
-            for_each_point(&nodes, &node, 160, |point| points.push(point));
-            points[0]
+            points(&nodes, &node, 160).next().expect("a point")
         };
         let hash = |text: &[u8]| hashes(text)[0];
         assert_eq!(first_point("10.0.0.1:11211"), hash(b"10.0.0.1-0"));

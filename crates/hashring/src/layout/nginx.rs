@@ -11,7 +11,7 @@ pub(super) fn hash(key: &[u8]) -> u64 {
 
 /// Each point is the CRC-32 of the host, a zero byte, the port, and the previous point in
 /// little-endian order. The point before the first is 0.
-pub(super) fn for_each_point(node: &Node, vnodes: u32, mut add: impl FnMut(u64)) {
+pub(super) fn points(node: &Node, vnodes: u32) -> impl Iterator<Item = u64> {
     let (host, port) = split_port(node.label());
     let mut base = Hasher::new();
     base.update(host.as_bytes());
@@ -19,12 +19,12 @@ pub(super) fn for_each_point(node: &Node, vnodes: u32, mut add: impl FnMut(u64))
     base.update(port.as_bytes());
 
     let mut previous = 0_u32;
-    for _ in 0..u64::from(node.weight()) * u64::from(vnodes) {
+    (0..u64::from(node.weight()) * u64::from(vnodes)).map(move |_| {
         let mut hasher = base.clone();
         hasher.update(&previous.to_le_bytes());
         previous = hasher.finalize();
-        add(u64::from(previous) << 32);
-    }
+        u64::from(previous) << 32
+    })
 }
 
 /// Splits `host:port`. The path of a Unix socket has no port.

@@ -31,13 +31,8 @@ pub(super) fn table(nodes: &NodeTable, slots: u32) -> Box<[u32]> {
             let mut below = |end: u32| (random.next().unwrap_or(0) % u64::from(end)) as u32;
             let next = below(slots);
             let skip = below(slots - 1) + 1;
-            Preference {
-                node: index,
-                next,
-                skip,
-                weight: node.weight().into(),
-                credit: turn_cost - 1,
-            }
+            let weight = node.weight().into();
+            Preference { node: index, next, skip, weight, credit: turn_cost - 1 }
         })
         .collect();
 
