@@ -7,7 +7,7 @@ use std::io::{Write, stderr};
 use std::thread;
 
 pub use logs::capture_logs;
-pub use sizes::{cases, is_long_run, size};
+pub use sizes::{cases, is_long_run, is_plain_run, sample, size};
 
 /// Prints that the running test was skipped, and why.
 pub fn report_skipped_test(reason: &str) {

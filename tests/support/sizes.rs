@@ -13,9 +13,19 @@ pub fn size<T>(normal: T, long: T) -> T {
     if is_long_run() { long } else { normal }
 }
 
-/// Like [`size`], but a plain `cargo test` gets only a fifth of `normal`, and at least 1.
+/// Returns whether this is a plain `cargo test`, which is neither the gate nor the long run.
+pub fn is_plain_run() -> bool {
+    ["CI", "VOUSSOIR_SEED", "VOUSSOIR_LONG"].into_iter().all(|name| env::var_os(name).is_none())
+}
+
+/// Like [`size`], but a plain `cargo test` gets only a tenth of `normal`, and at least 1.
 pub fn cases<T: Div<Output = T> + From<u8> + Ord>(normal: T, long: T) -> T {
-    let is_plain = env::var_os("CI").is_none() && env::var_os("VOUSSOIR_SEED").is_none();
-    let divisor = if is_plain { 5 } else { 1 };
+    let divisor = if is_plain_run() { 10 } else { 1 };
     size((normal / T::from(divisor)).max(T::from(1)), long)
+}
+
+/// Returns `all` of a test's independent cases, but for a plain `cargo test` only the first of
+/// every five.
+pub fn sample<I: IntoIterator>(all: I) -> impl Iterator<Item = I::Item> {
+    all.into_iter().step_by(if is_plain_run() { 5 } else { 1 })
 }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use test_support::sample;
 use voussoir_balance::{Algorithm, Backend, Balancer};
 use voussoir_core::ManualClock;
 
@@ -65,7 +66,7 @@ fn a_new_weight_takes_effect_at_once() {
 /// A backend is only ejected while another one works, so the search has to find that one.
 #[test]
 fn a_single_working_backend_keeps_an_outage_from_being_total() {
-    for working in [0, 499, 999] {
+    for working in sample([0, 499, 999]) {
         let (builder, _clock, events) = observed(1000);
         let balancer = builder.build().unwrap();
         for _ in 0..8000 {

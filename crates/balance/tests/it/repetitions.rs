@@ -5,6 +5,7 @@
 use std::time::Duration;
 
 use proptest::prelude::*;
+use test_support::cases;
 use voussoir_balance::{Algorithm, Outcome};
 use voussoir_core::ManualClock;
 
@@ -43,7 +44,7 @@ fn burst() -> impl Strategy<Value = Burst> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(64))]
+    #![proptest_config(ProptestConfig::with_cases(cases(64, 64)))]
 
     #[test]
     fn ejections_are_the_same_whether_or_not_the_clock_advances_between_calls(

@@ -6,7 +6,7 @@ use std::sync::{Arc, Barrier};
 use std::thread;
 use std::time::Duration;
 
-use test_support::size;
+use test_support::{sample, size};
 use voussoir_balance::{
     Algorithm, Backend, Balancer, BalancerEvent, EjectionOptions, Health, Outcome,
 };
@@ -208,7 +208,7 @@ fn only_one_thread_probes_an_ejected_backend_each_time_a_probe_is_due() {
 fn concurrent_ejections_stay_consistent_and_end_when_the_backends_recover() {
     const BACKENDS: usize = 5;
 
-    for &algorithm in Algorithm::ALL {
+    for &algorithm in sample(Algorithm::ALL) {
         // For each backend, count the `Ejected` events and the `Returned` events.
         let events = Arc::new([(); BACKENDS].map(|()| [AtomicU64::new(0), AtomicU64::new(0)]));
         let counts = Arc::clone(&events);

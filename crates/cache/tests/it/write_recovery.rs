@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use test_support::cases;
+use test_support::{cases, sample};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use voussoir_cache::write_behind::{BatchError, Store, Write};
@@ -350,7 +350,7 @@ async fn an_ordered_queue_catches_up_wherever_a_plain_queue_does() {
 /// As a control, shows that the scenes can tell the two modes apart.
 #[tokio::test(start_paused = true)]
 async fn an_unordered_queue_falls_behind_with_each_limited_store() {
-    for habit in &HABITS[..5] {
+    for habit in sample(&HABITS[..5]) {
         let mut longest = Duration::ZERO;
         for scene in (0..200).map(Scene::new).filter(|scene| scene.habit == *habit) {
             longest = longest.max(play_write_behind(scene, Mode::Unordered).await.lag);

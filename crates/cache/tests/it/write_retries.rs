@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use test_support::cases;
+use test_support::{cases, sample};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until};
 use voussoir_cache::write_behind::{BatchError, Store, Write, WriteBehind};
@@ -188,9 +188,15 @@ async fn a_failed_early_retry_does_not_delay_the_usual_one() {
 
 #[tokio::test(start_paused = true)]
 async fn a_flush_in_each_request_adds_few_calls_to_an_outage() {
-    for (seed, rows, writes) in
-        [(0, 1, false), (0, 1, true), (0, 12, false), (0, 12, true), (0, 300, true), (1, 300, true)]
-    {
+    let scenes = [
+        (0, 12, true),
+        (0, 1, false),
+        (0, 1, true),
+        (0, 12, false),
+        (0, 300, true),
+        (1, 300, true),
+    ];
+    for (seed, rows, writes) in sample(scenes) {
         let mut calls = Vec::new();
         for flushes in [false, true] {
             let (queue, database, _task) = start(seed, rows);
