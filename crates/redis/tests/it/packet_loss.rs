@@ -10,6 +10,7 @@ use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 use voussoir_redis::SharedLock;
 
+use crate::lock::time_to_live;
 use crate::server::Server;
 use crate::{connect, try_connect};
 
@@ -52,6 +53,31 @@ async fn a_replaced_connection_does_not_take_a_released_lock_again() {
     let other = SharedLock::new(&connect(&server).await);
     let outcome = other.run_within("cart", Duration::from_secs(3), async |_| ()).await;
     assert!(outcome.unwrap().is_some());
+}
+
+#[tokio::test]
+async fn a_renewal_that_outlasts_its_job_does_not_prolong_the_lock() {
+    let Some(server) = Server::start(&[]) else { return };
+    let (url, mut accepted) = relay(server.port()).await;
+    let redis = try_connect(&url).await.unwrap().with_timeout(Duration::from_secs(4));
+    let min_hold = Duration::from_mins(1);
+    let locks = SharedLock::new(&redis).ttl(Duration::from_secs(9)).unwrap();
+    let locks = locks.min_hold(min_hold).unwrap();
+
+    // The job ends as soon as the lost renewal makes the client open another connection.
+    let lose_a_renewal = async |_| {
+        let socket = std::iter::from_fn(|| accepted.try_recv().ok()).last().unwrap();
+        socket.attach_filter(&DROP_ALL).unwrap();
+        accepted.recv().await;
+        socket
+    };
+    let socket = locks.run("report", lose_a_renewal).await.unwrap();
+    socket.detach_filter().unwrap();
+
+    // Give the kernel time for its next retransmission.
+    sleep(Duration::from_secs(2)).await;
+    let expiry = time_to_live(&server, "report");
+    assert!(expiry <= min_hold, "{expiry:?}");
 }
 
 #[tokio::test]
