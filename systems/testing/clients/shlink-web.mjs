@@ -39,7 +39,8 @@ page.on("response", (response) => {
 const visitShortUrl = () => fetch(`${url}/sale`, { redirect: "manual" });
 const followLink = (name) => page.getByRole("link", { name }).first().click();
 async function chooseFromLinkMenu(name) {
-  await followLink("List short URLs");
+  // After a click on a link, we could find the previous page's row, which is about to vanish.
+  await page.goto("http://shop.test/list-short-urls/1");
   await page.getByRole("row", { name: /sale/ }).getByRole("button", { name: "Options" }).click();
   await page.getByRole("menuitem", { name }).click();
 }
